@@ -142,8 +142,8 @@ export function isFailedCall(outcome: Uint8Array): boolean {
 
 /** The failures that Lockstep records in the form of a thrown error. */
 const UNEXPECTED_CODES: Readonly<Record<StepKind, ReadonlyArray<string>>> = {
-  call: ["Unlinked"],
-  child: ["Unlinked", "InvalidWorkflow"],
+  call: ["Unlinked", "ReplyLost"],
+  child: ["Unlinked", "ReplyLost", "InvalidWorkflow"],
   sleep: [],
   until: ["InvalidWorkflow", "Nondeterminism"],
   effect: ["TimedOut", "ReplicaEnded", "AbortError"],

@@ -1,4 +1,4 @@
-import { ActorError } from "@lockstep/core"
+import { ActorError, digest } from "@lockstep/core"
 import type { ActorDefinition, ActorMethod } from "../actor-class.ts"
 import type { WorkflowRules } from "../execution-rules.ts"
 import { StackProbe } from "./finally-block.ts"
@@ -35,6 +35,8 @@ export interface EffectPolicy {
 export interface TaskHost {
   /** The rules under which the run began. */
   readonly rules: WorkflowRules
+  /** Names the place at which the code creates a task: its generator, and a count within that generator. */
+  nextPlace(): string
   /** Queues work, so that a long chain of tasks needs no deep stack. */
   later(work: () => void): void
   /** Visits the parts in order, depth first, once the current work has returned and before any queued work. */
@@ -44,7 +46,7 @@ export interface TaskHost {
   /** Asks for the end of a step that has begun. */
   abort(step: RecordedStep): void
   /** Resumes a generator under the determinism guard. Returns the task that it waits for next, or its end. */
-  resume(generator: Steps<unknown>, input: Settled): Task | Settled
+  resume(generator: Steps<unknown>, input: Settled, branch: Branch): Task | Settled
   /** Finds the point at which a generator waits. */
   probe(generator: Steps<unknown>): StackProbe
   /** Notes that an error has left a part of an `all` or a `race`. Returns true if no code has meant that error. */
@@ -141,6 +143,10 @@ export class RecordedStep extends Task {
   readonly spec: StepSpec
   /** 0 until the step has begun. */
   number = 0
+  /** Unlike the number, it does not depend on the order in which concurrent generators get their results. */
+  readonly place = this.host.nextPlace()
+  /** Takes the number's place in the ids of effects and requests, if the history gives the step a label. */
+  label: string | undefined
   #target: string | undefined
 
   constructor(host: TaskHost, spec: StepSpec) {
@@ -189,6 +195,9 @@ export class RecordedStep extends Task {
 
 /** Runs a generator, one task at a time. */
 export class Branch extends Task {
+  readonly place = shorten(this.host.nextPlace())
+  /** The number of steps and generators that its code has created. */
+  createdCount = 0
   readonly #generator: Steps<unknown>
   #current: Task | undefined
   /** True from a cancellation until the generator has been told. */
@@ -242,13 +251,18 @@ export class Branch extends Task {
     if ("error" in result && this.host.isBroken) return this.settle(result)
     const isToldNow = this.#isCancelling && !this.#isDeferred && "error" in result
     if (isToldNow) [this.#isCancelling, this.isInterrupted] = [false, true]
-    const next = this.host.resume(this.#generator, isToldNow ? cancellation() : result)
+    const next = this.host.resume(this.#generator, isToldNow ? cancellation() : result, this)
     if (!(next instanceof Task)) return this.settle(next)
     this.#isDeferred = this.#isCancelling && this.#isProtected
     if (this.#isCancelling && !this.#isDeferred) return this.host.later(() => this.#advance(cancellation()))
     this.#current = next
     next.follow((ended) => this.#advance(ended), this)
   }
+}
+
+/** Keeps the places in deeply nested generators small. */
+function shorten(place: string): string {
+  return place.length > 100 ? digest(place) : place
 }
 
 /** An `all` or a `race`. Once its result is decided, it cancels the other parts, and waits until they have ended. */

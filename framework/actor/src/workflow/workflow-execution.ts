@@ -95,6 +95,8 @@ export class WorkflowExecution implements ContextHost {
   readonly open = new Map<number, RecordedStep>()
   /** The number of open steps that are an `until`. */
   conditionCount = 0
+  /** True once an input has reached code that has passed a generator to `all` or `race`. Timing then orders the steps. */
+  isOrderOpen = false
   /** Set once the run has ended, including its compensations. */
   ending: RunEnding | undefined
   readonly rules: WorkflowRules
@@ -124,6 +126,9 @@ export class WorkflowExecution implements ContextHost {
   #historyBytes = 0
   #isCancelRequested = false
   #isInBody = false
+  #hasBranched = false
+  /** The branch whose code runs, or ran last. */
+  #branch: Branch | undefined
   #mayHaveChangedVariable = false
   /** The view or the copy of the actor, while a condition runs. */
   #actor: object | undefined
@@ -346,6 +351,11 @@ export class WorkflowExecution implements ContextHost {
     })
   }
 
+  nextPlace(): string {
+    const branch = this.#isInBody ? this.#branch : undefined
+    return branch === undefined ? "" : `${branch.place}.${++branch.createdCount}`
+  }
+
   later(work: () => void): void {
     this.#queue.push(work)
   }
@@ -367,6 +377,7 @@ export class WorkflowExecution implements ContextHost {
   created(task: Task): void {
     if (!this.#isInBody) this.checkInBody(task.description) // the description is built only for the error
     this.#created.push(task)
+    this.#hasBranched ||= task instanceof Parallel && task.hasGenerator
   }
 
   addCompensation(task: Task): void {
@@ -421,7 +432,8 @@ export class WorkflowExecution implements ContextHost {
     this.#break({ error: stepError("InvalidWorkflow", `${this.#target}: ${problem}`) })
   }
 
-  resume(generator: Steps<unknown>, input: Settled): Task | Settled {
+  resume(generator: Steps<unknown>, input: Settled, branch: Branch): Task | Settled {
+    this.#branch = branch
     this.#isInBody = true
     const result = this.#guarded(this.#site, () => {
       const next = "error" in input ? generator.throw(input.error) : generator.next(input.value)
@@ -466,6 +478,7 @@ export class WorkflowExecution implements ContextHost {
 
   #run(nowMs: number, first: () => void): ReadonlyArray<ExecutionOutput> {
     this.#nowMs = nowMs
+    this.isOrderOpen = this.#hasBranched
     this.#queue.push(first)
     for (const work of this.#queue) {
       work()

@@ -1,7 +1,17 @@
-import { compareChannels, isSamePlace, nameOf } from "@lockstep/operator/readers"
-import { Failure, formatCount } from "@lockstep/operator/text"
+import { partitionOf } from "@lockstep/core"
+import { MessagingRefused } from "@lockstep/operator"
+import {
+  compareChannels,
+  type GroupOutboxes,
+  isSamePlace,
+  nameOf,
+  OPEN_STATES,
+  selectRuns,
+} from "@lockstep/operator/readers"
+import { Failure, formatCount, formatCountOf } from "@lockstep/operator/text"
 import { type ChannelPosition, formatAddress, type PartitionAddress } from "@lockstep/replication"
 import type { ChannelResumption } from "@lockstep/runtime"
+import { printStderr } from "../subcommand.ts"
 import type { Target } from "./target.ts"
 import { printEscaped } from "../terminal.ts"
 
@@ -11,6 +21,9 @@ interface ResetOptions {
   readonly to: string
   readonly dryRun: boolean
 }
+
+/** Bounds the work of one log entry, for which the partition's callers wait. */
+const ENTRY_RUNS_MAX = 200
 
 /** Moves the cursor of each selected channel whose ends have different histories. Leaves the others alone. */
 export async function resetChannels(target: Target, options: ResetOptions): Promise<void> {
@@ -31,6 +44,9 @@ export async function resetChannels(target: Target, options: ResetOptions): Prom
     return printEscaped(
       `No channel from ${options.from} to ${options.to} has different histories at its ends. Nothing was changed.`,
     )
+  // The probes wait behind the broken channels. They go first, so that a repeated command never lacks them.
+  for (const caller of ends)
+    await probeCalls(caller, ends.find((other) => other !== caller) ?? caller, options)
   for (const channel of channels) {
     const { from, to, cursor, resumption } = channel
     const receiver = ends.find(({ name }) => name === to.group)
@@ -49,6 +65,31 @@ export async function resetChannels(target: Target, options: ResetOptions): Prom
     printEscaped("  The channel was reset.")
   }
   if (options.dryRun) printEscaped("Nothing was changed, because of --dry-run.")
+}
+
+/** Makes the open runs of `caller` fail those calls to `callee` whose request or reply is given up. */
+async function probeCalls(
+  caller: GroupOutboxes,
+  callee: GroupOutboxes,
+  { dryRun }: ResetOptions,
+): Promise<void> {
+  const runs = await selectRuns([caller], "resume", { states: OPEN_STATES })
+  if (runs.length === 0) return
+  const subject = `Group ${caller.name} has ${formatCountOf(runs.length, "open run")}. A call to ${callee.name} whose request or reply is given up`
+  try {
+    await caller.checkRunActions()
+  } catch (cause) {
+    if (!(cause instanceof MessagingRefused)) throw cause
+    return printStderr(`Warning: ${subject} waits until you terminate its run: ${cause.problem}.`)
+  }
+  printEscaped(`${subject} fails with ReplyLost, once the channels deliver in both directions.`)
+  for (const [partition, own] of dryRun
+    ? []
+    : Map.groupBy(runs, (run) => partitionOf(run, caller.partitions.length)))
+    for (let start = 0; start < own.length; start += ENTRY_RUNS_MAX) {
+      const tokens = own.slice(start, start + ENTRY_RUNS_MAX).map(({ token }) => token)
+      await caller.change({ _tag: "Probe", group: callee.name, tokens }, partition)
+    }
 }
 
 function matcherOf({ all }: Target, text: string): (address: PartitionAddress) => boolean {

@@ -11,7 +11,7 @@ import {
   decode,
 } from "@lockstep/core/codec"
 import { WireFormatByte } from "../wire/formats.ts"
-import { addressCodec } from "./address.ts"
+import { addressCodec, groupCodec } from "./address.ts"
 import { positionCodec } from "./batch.ts"
 import { RUN_ACTIONS } from "./outbox-ports.ts"
 import { limitsCodec, linkCodec } from "./settings.ts"
@@ -39,6 +39,8 @@ const changeCodec = union(WireFormatByte.MessagingChange, {
   Runs: { action: enumCodec(RUN_ACTIONS), tokens: list(text) },
   /** Pauses the channels for this long, whatever other owners do. A duration of 0 ends the owner's pause. */
   Lease: { owner: text, durationMs: varint },
+  /** Lets these runs find out which of their calls to the group will get no reply. */
+  Probe: { group: groupCodec, tokens: list(text) },
 })
 
 /** A change that an operator makes to one partition's outbox. */
@@ -81,7 +83,7 @@ export function itemsOf(entry: MessagingEntry | undefined): ReadonlyArray<Messag
 /** Whether replicas of execution rules 3 find the entry malformed. Under those rules, every replica must. */
 export function isNewInRules4(entry: MessagingEntry): boolean {
   if (entry._tag === "Bundle") return true
-  if (entry._tag === "Change") return entry.change._tag === "Runs" || entry.change._tag === "Lease"
+  if (entry._tag === "Change") return ["Runs", "Lease", "Probe"].includes(entry.change._tag)
   return entry._tag === "Results" && entry.reports.some(({ kind }) => kind === "threw")
 }
 

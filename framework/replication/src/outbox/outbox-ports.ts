@@ -1,7 +1,8 @@
 import type { Action } from "@lockstep/actor"
-import type { ByteReader, ByteWriter } from "@lockstep/core"
+import type { ByteReader, ByteWriter, GroupName } from "@lockstep/core"
 import type { StepAddress } from "./message.ts"
 import type { DeadLetter, Delivery } from "./inbox.ts"
+import type { Timer } from "./timers.ts"
 
 export type Failure = Pick<DeadLetter, "code" | "detail">
 
@@ -15,6 +16,8 @@ export interface ActionOrigin {
   readonly hops: number
   /** Set for the handler of a timer: the time from which the delays of its own timers count for their hops. */
   readonly scheduledMs?: number | undefined
+  /** Set for a handler that has succeeded: its message, and the local timer that has sent it. */
+  readonly cause?: { readonly delivery: Delivery; readonly timer: Timer | undefined } | undefined
 }
 
 /** How a message's handler has ended. */
@@ -39,6 +42,8 @@ export interface WorkflowHooks {
   adopt(request: Delivery, outcome: Uint8Array, parent: StepAddress): boolean
   /** Applies an operator's action to a run, if the run's state permits it. */
   act(action: RunAction, token: string): void
+  /** Fails those of a run's steps whose requests to the group, or whose replies, were given up. */
+  probe(token: string, group: GroupName): void
   /** Answers a client's call to a built-in method of runs. Returns false if it is no such call. */
   answer(
     writer: ByteWriter,

@@ -61,6 +61,7 @@ import {
   scheduledMsOf,
 } from "./timers.ts"
 import { RunReview } from "./run-review.ts"
+import { identify, stableIdOf, stablePartOf, TRACEPARENT_LENGTH, withStableId } from "./stable-id.ts"
 import { Runs } from "./runs.ts"
 import type { DeliveryResult, ActionOrigin, Failure, WorkflowHooks } from "./outbox-ports.ts"
 import { BacklogPolicy, type SendTerms, USUAL_TERMS } from "./backlog-policy.ts"
@@ -93,8 +94,6 @@ const EXCESS_TOKEN = "excess/"
 
 /** A message that joins a longer queue may wait for long, so it is worth a copy of its arguments. */
 const SHORT_INBOX_SIZE_MAX = 1000
-
-const TRACEPARENT_LENGTH = 55
 
 /**
  * The transactional outbox of one partition: its messages, timers, events and dead letters. It is replicated
@@ -304,8 +303,9 @@ export class TransactionalOutbox {
   /** Applies the actions of a command whose changes are kept. Call it also if there are none. */
   record(origin: ActionOrigin, actions: ReadonlyArray<Action>, terms = USUAL_TERMS): void {
     const { type, key } = origin
+    let sent = 0
     for (const action of actions) {
-      if (action._tag === "Send") this.#send(origin, action, terms)
+      if (action._tag === "Send") this.#send(origin, action, terms, sent++)
       else if (action._tag === "Cancel") this.#cancel(this.timers.named(ownerOf(origin), action.name))
       else if (action._tag === "Emit")
         this.events.push({ type, key, event: action.event, trace: traceparentOf(origin) })
@@ -416,10 +416,12 @@ export class TransactionalOutbox {
         ? this.timers.get(delivery.timer)
         : undefined
     const scheduledMs = timer && scheduledMsOf(timer, missed)
+    // A failed handler may run again, and its messages are then new ones.
+    const cause = failure === undefined ? { delivery, timer: this.timers.get(delivery.timer) } : undefined
     this.#finish(delivery)
     const trace = handlerTraceOf(delivery.message.trace, receivedMessageOf(delivery))
     if (actions !== undefined)
-      this.record({ type, key, trace, hops: hops + 1 + terms.extraHops, scheduledMs }, actions, terms)
+      this.record({ type, key, trace, hops: hops + 1 + terms.extraHops, scheduledMs, cause }, actions, terms)
     const step = kind === "request" ? senderStepOf(delivery) : undefined
     if (step !== undefined && outcome !== undefined) {
       if (this.workflows?.adopt(delivery, outcome, step) !== true) this.reply(step, delivery.message, outcome)
@@ -501,9 +503,14 @@ export class TransactionalOutbox {
     return this.isHeld(type) ? 0 : this.#settings.limits.perEntry - this.timers.firingOf(type)
   }
 
-  #send(origin: ActionOrigin, { group, type, key, member, args, timer }: SendAction, terms: SendTerms): void {
+  #send(
+    origin: ActionOrigin,
+    { group, type, key, member, args, timer }: SendAction,
+    terms: SendTerms,
+    index: number,
+  ): void {
     const isLong = isLongDelay(timer, this.#nowMs)
-    const message: Message = {
+    let message: Message = {
       kind: timer === undefined ? "message" : timer.everyMs > 0 ? "recurring" : "timer",
       senderType: origin.type,
       senderKey: copyString(origin.key), // may be a slice that retains a whole log entry
@@ -521,9 +528,37 @@ export class TransactionalOutbox {
     const failure = isLong ? terms.timers : terms.messages
     if (failure !== undefined)
       return this.buryUnsent(group, message, { token: `${EXCESS_TOKEN}${this.#counter}`, failure })
+    const cause = this.#causeOf(origin, message)
+    if (cause !== undefined) message = withStableId(message, `${cause} ${index}`)
     if (timer === undefined) return void this.#route(group, message, 0)
     const backlogBytes = isLong ? 0 : sizeOfMessage(message)
     this.#setTimer(origin, { ...timer, backlogBytes, payload: encodeTimerPayload(group, message) })
+  }
+
+  /** Returns what a message's stable id derives from. A chain of plain messages is spared the cost of such ids. */
+  #causeOf({ cause }: ActionOrigin, message: Message): string | undefined {
+    if (cause === undefined) return undefined
+    const { delivery, timer } = cause
+    const needsId =
+      delivery.message.kind === "message" ? this.#startsRun(message) : this.#mayHaveEffects(message)
+    if (!needsId || !this.rescuesRuns) return undefined
+    return timer?.firing === delivery.number
+      ? `${this.#nameOf(timer)} ${timer.dueMs}`
+      : stablePartOf(delivery)
+  }
+
+  /** A restored partition uses a timer's number again, but at another time. */
+  #nameOf({ number, setMs, owner }: Timer): string {
+    return `${this.address.group} ${owner} ${number} ${setMs}`
+  }
+
+  #startsRun({ type, member }: Message): boolean {
+    return this.definitions.get(type)?.members.get(member)?.workflow !== undefined
+  }
+
+  /** False only for a state machine's command. The classes of other groups are unknown. */
+  #mayHaveEffects(message: Message): boolean {
+    return this.definitions.get(message.type)?.mode.traits.executes !== "all" || this.#startsRun(message)
   }
 
   /** Restarts the time after which an actor expires. */
@@ -581,7 +616,12 @@ export class TransactionalOutbox {
   #fire(timer: Timer): void {
     const { everyMs } = timer
     const missed = everyMs === 0 ? 0 : Math.floor((this.#nowMs - timer.dueMs) / everyMs)
-    const { group, message } = decodeTimerPayload(timer)
+    const { group, message: stored } = decodeTimerPayload(timer)
+    const periodMs = everyMs === 0 ? 0 : timer.dueMs + missed * everyMs
+    const message =
+      this.#mayHaveEffects(stored) && this.rescuesRuns
+        ? withStableId(stored, `${stableIdOf(stored) ?? this.#nameOf(timer)} ${periodMs}`)
+        : stored
     const firing = this.#route(group, { ...message, missed }, timer.number)
     if (firing === 0 && everyMs === 0) return this.timers.delete(timer)
     this.timers.set({ ...timer, dueMs: timer.dueMs + (missed + 1) * everyMs, firing, backlogBytes: 0 })
@@ -627,7 +667,11 @@ export class TransactionalOutbox {
   }
 
   /** Returns false if the message has become a dead letter instead. */
-  #enqueue(delivery: Delivery): boolean {
+  #enqueue(arrived: Delivery): boolean {
+    const delivery =
+      stableIdOf(arrived.message) !== undefined && this.rescuesRuns
+        ? identify(arrived, { hasEffects: this.#mayHaveEffects(arrived.message) })
+        : arrived
     invariant(delivery.number === this.#counter, "a delivery joins the inbox at its end, under a new number")
     const { hops } = this.#settings.limits
     const isAllowed = delivery.message.hops < hops
@@ -696,6 +740,9 @@ export class TransactionalOutbox {
         return {}
       case "Runs":
         for (const token of change.tokens) this.workflows?.act(change.action, token)
+        return {}
+      case "Probe":
+        for (const token of change.tokens) this.workflows?.probe(token, change.group)
         return {}
       case "Retry":
       case "Drop":

@@ -1,4 +1,6 @@
 import { createHash } from "node:crypto"
+import { GroupName } from "@lockstep/core"
+import { encodeMessagingEntry } from "@lockstep/replication"
 import { expect, it } from "vitest"
 import { World } from "./world.ts"
 
@@ -29,4 +31,17 @@ it("keeps the bytes of the outbox's rows, its entries and its packets", () => {
     entries: "385101a58b041fba",
     packets: "caa15ed634b5b489",
   })
+})
+
+it("keeps the bytes of a lease and a probe", () => {
+  const changes = [
+    { _tag: "Lease", owner: "o", durationMs: 5 },
+    { _tag: "Probe", group: GroupName("g"), tokens: ["t"] },
+  ] as const
+  const entries = changes.map((change) =>
+    encodeMessagingEntry({ _tag: "Change", revision: 1, id: "", change }),
+  )
+  expect(entries.map((bytes) => bytes.toString("hex")).join()).toMatchInlineSnapshot(
+    `"4c0a010301000209016f05,4c0a01030100020a0167010174"`,
+  )
 })

@@ -62,6 +62,14 @@ export function flowOf(
       return text
     }
 
+    /** Starts the body `child` by a message, directly or through this command. */
+    @Command()
+    launch(method: "go" | "launch", after: number, context: ActorContext): void {
+      const self = context.send(Built, context.key, after > 0 ? { after } : {})
+      if (method === "go") self.go("child", null)
+      else self.launch("go", 0)
+    }
+
     @Command()
     fail(code: string): void {
       this.notes.push("rolled back")

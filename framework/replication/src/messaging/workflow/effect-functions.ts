@@ -5,6 +5,8 @@ import { continueReplay, type LiveRun, replayRun, type WorkflowCode } from "./re
 /** An effect's function, which keeps a whole replay of its run in memory. */
 export interface EffectFunction {
   readonly spec: RecordedStep["spec"] & { readonly kind: "effect" }
+  /** Short enough for other systems' idempotency keys, and free of the actor's key. */
+  readonly id: string
   /** Notes that the function has returned its result, and so no longer uses the run's variables. */
   finish(): void
   /** Call this once, when the attempt has ended. */
@@ -57,7 +59,7 @@ export class EffectFunctions {
       this.#latest = this.#replay(run)
     }
     const replay = this.#latest
-    const spec = replay?.untaken.get(step)?.spec
+    const { spec, label } = replay?.untaken.get(step) ?? {}
     if (replay === undefined || spec?.kind !== "effect") return "missing"
     replay.untaken.delete(step)
     if (replay.users++ === 0) this.#heldSteps += replay.stepCount
@@ -66,7 +68,7 @@ export class EffectFunctions {
       if (--replay.users === 0) this.#heldSteps -= replay.stepCount
       if (replay !== this.#latest) this.#idle.offer(replay)
     }
-    return { spec, release, finish: () => void replay.unfinished-- }
+    return { spec, id: `${run.token}-${label ?? step}`, release, finish: () => void replay.unfinished-- }
   }
 
   /** Takes no further functions from the latest replay, so that it can go on. */

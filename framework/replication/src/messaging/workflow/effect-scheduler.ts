@@ -225,7 +225,7 @@ export class EffectScheduler {
     }
     invariant(own.function !== undefined, "an attempt has its function from its claim to its end")
     const { type, key, token, member, trace } = this.#rowOf(own)
-    const id = idOf(own)
+    const { id } = own.function
     own.state = "running"
     this.#claiming.delete(own)
     this.#running.set(id, own)
@@ -261,7 +261,8 @@ export class EffectScheduler {
   }
 
   #abort(own: OwnEffect, poll: EffectPoll): void {
-    if (own.state === "running" && !own.isAborted) poll.emit({ _tag: "AbortEffect", id: idOf(own) })
+    if (own.state === "running" && !own.isAborted && own.function !== undefined)
+      poll.emit({ _tag: "AbortEffect", id: own.function.id })
     own.isAborted = true
   }
 
@@ -289,11 +290,6 @@ export class EffectScheduler {
   #rowOf({ run }: OwnEffect): Run {
     return this.#runs.get(run.token) as Run // `#follow` has removed the effects of other runs
   }
-}
-
-/** Short enough for other systems' idempotency keys, and free of the actor's key. */
-function idOf({ run, effect }: OwnEffect): string {
-  return `${run.token}-${effect.step}`
 }
 
 const NOT_BEGUN = {

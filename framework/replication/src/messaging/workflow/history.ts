@@ -125,7 +125,7 @@ export function rulesOfHistory(events: ReadonlyArray<HistoryEvent>): WorkflowRul
   return workflowRulesOf(typeof version === "number" ? version : 3)
 }
 
-/** A fact about a run that no replay needs. It is stored as a further end of step 0, which every replay skips. */
+/** A fact about a run that its code never sees. It is stored as a further end of step 0, which earlier versions skip. */
 export type HistoryNote =
   /** The workflow's `allow` list when the run began. */
   | { readonly _tag: "Allow"; readonly callers: ReadonlyArray<string> }
@@ -135,6 +135,8 @@ export type HistoryNote =
   | { readonly _tag: "Ended"; readonly step: number }
   /** Only among the inputs of a suspended run: its last step may be the cleanup for the exception. */
   | { readonly _tag: "CleanedUp" }
+  /** The step that has just begun has this label. */
+  | { readonly _tag: "Label"; readonly label: string }
   /** The run has ended as the child of another. */
   | { readonly _tag: "Child" }
 

@@ -15,6 +15,7 @@ import {
   eventsOf,
   failedStepsIn,
   type HistoryEvent,
+  noteOf,
   rulesOfHistory,
   START_STEP,
 } from "./history.ts"
@@ -28,6 +29,8 @@ export interface LiveRun {
   readonly member: ActorMethod
   /** The due times of sleeps and of timeouts, by step. May hold steps that have ended. */
   readonly deadlines: Map<number, number>
+  /** The labels that the history has given to steps. */
+  readonly labels: Set<string>
 }
 
 /** The fields of a run that a replay reads. */
@@ -116,7 +119,7 @@ function createLiveRun(
   const execution = new WorkflowExecution(definition, member, identity, entryRules)
   if (execution.argumentsProblem !== undefined)
     return `the run's arguments no longer fit ${member.target}: InvalidArgument: ${execution.argumentsProblem}`
-  return { execution, member, deadlines: new Map() }
+  return { execution, member, deadlines: new Map(), labels: new Set() }
 }
 
 type Decision = ExecutionOutput & { readonly _tag: "Begin" | "Abort" }
@@ -129,7 +132,7 @@ interface Replay {
 }
 
 function follow(
-  { execution, deadlines }: LiveRun,
+  { execution, deadlines, labels }: LiveRun,
   first: ReadonlyArray<ExecutionOutput>,
   { run, events, entryRules, onStep }: Replay,
 ): string | undefined {
@@ -137,11 +140,14 @@ function follow(
   let outputs = first
   let decisions = decisionsOf(outputs)
   let count = 0
+  let begun: RecordedStep | undefined
   const mismatchOf = (event: HistoryEvent | undefined, decision: Decision | undefined): string => {
     const crash = entryRules.rescuesRuns ? outputs.find((output) => output._tag === "Crashed") : undefined
     return describeMismatch(count + 1, event, decision) + (crash ? `. The code threw ${crash.reason}` : "")
   }
   for (const event of events) {
+    const note = noteOf(event)
+    if (note?._tag === "Label" && begun !== undefined) labels.add((begun.label = note.label))
     if (event._tag === "End" && event.step === START_STEP) continue
     const decision = decisions.pop()
     if (event._tag === "End" || event._tag === "Cancel") {
@@ -158,6 +164,7 @@ function follow(
     onStep?.(decision.step, { isMatch })
     if (!isMatch) return mismatchOf(event, decision)
     count++
+    begun = decision.step
     if (event.dueMs !== undefined) deadlines.set(decision.step.number, event.dueMs)
   }
   const extra = decisions.pop()

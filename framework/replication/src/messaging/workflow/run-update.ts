@@ -11,7 +11,7 @@ import {
   unexecutedOutcome,
   type WorkflowRules,
 } from "@lockstep/actor"
-import { type GroupName, invariant, type ReplicaId } from "@lockstep/core"
+import { digest, type GroupName, invariant, type ReplicaId } from "@lockstep/core"
 import { failureOf } from "../../outbox/failure.ts"
 import type { Message } from "../../outbox/message.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
@@ -43,6 +43,7 @@ import {
 } from "../../outbox/open-effect.ts"
 import type { LiveRun } from "./replay.ts"
 import { NONE, orNone, type Run } from "../../outbox/runs.ts"
+import { withStableId } from "../../outbox/stable-id.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -70,6 +71,8 @@ const NO_ROOM = failureOutcome(
 const NOTED_FAILURES_MAX = 20
 const NOTED_HISTORY_BYTES_MAX = HISTORY_BYTES_MAX / 4
 const NOTED_DETAIL_LENGTH_MAX = 300
+/** With its run's token, an effect's id is then as long as a UUID. */
+const LABEL_LENGTH = 15
 const NO_VALUE = Buffer.from(encodeSettled({ value: undefined }))
 
 /** One change of an open run. Feeds inputs to the generator, records its decisions, and carries them out. */
@@ -177,10 +180,12 @@ export class RunUpdate {
     this.#carryOut(outputs)
   }
 
-  /** Ends a call with its reply. */
-  reply(step: number, outcome: Uint8Array): void {
+  /** Ends a call with its reply. After a restore, a reply may be for a step that had this number before. */
+  reply(step: number, outcome: Uint8Array, { senderType, senderKey }: Message): void {
     const spec = this.#live.execution.open.get(step)?.spec
-    if (spec !== undefined && "member" in spec) this.end(step, outcome)
+    if (spec === undefined || !("member" in spec)) return
+    const isFromCallee = spec.definition.type === senderType && spec.key === senderKey
+    if (isFromCallee || !this.#around.rules.rescuesRuns) this.end(step, outcome)
   }
 
   cancel(): void {
@@ -373,10 +378,24 @@ export class RunUpdate {
     const dueMs =
       spec.kind === "sleep" ? spec.dueMsAt(nowMs) : timeoutMs === undefined ? undefined : nowMs + timeoutMs
     this.#record({ _tag: "Begin", kind: spec.kind, target, digest: step.digest, isUndo, dueMs })
+    if (spec.kind !== "sleep" && spec.kind !== "until") this.#label(step)
     if (dueMs !== undefined) this.#live.deadlines.set(number, dueMs)
     if (spec.kind === "until") this.#followUps.push(() => this.#check(step))
     else if (spec.kind === "effect") this.#effects.set(beginEffect(number, spec.policy, this.#clock))
     else this.#call(step)
+  }
+
+  /**
+   * Concurrent generators may begin their steps in another order after a restore, so ids derive from their places.
+   * New code may move the places. The history therefore records each label, and none is used twice.
+   */
+  #label(step: RecordedStep): void {
+    const { execution, labels } = this.#live
+    if (!execution.isOrderOpen || !execution.rules.rescuesRuns || !this.#around.rules.rescuesRuns) return
+    const label = digest(step.place).slice(0, LABEL_LENGTH)
+    if (labels.has(label)) return
+    labels.add((step.label = label))
+    this.#record(noteEventOf({ _tag: "Label", label }, this.#clock.nowMs))
   }
 
   #call(step: RecordedStep): void {
@@ -419,8 +438,9 @@ export class RunUpdate {
     if (sent?.group === undefined) return false
     const { group, message } = sent
     const own = { token: this.#run.token, step: step.number }
+    const isIdentified = kind === "request" && this.#around.rules.rescuesRuns
     this.#around.outbox.post(group, {
-      ...message,
+      ...(isIdentified ? withStableId(message, `${own.token}-${step.label ?? step.number}`) : message),
       kind,
       step: own,
       ...(kind === "cancel" && { args: NO_ARGUMENTS, hops: 0 }),

@@ -28,6 +28,7 @@ import {
   callerNameOfClientId,
   copyString,
   decodeFrom,
+  type GroupName,
   type ReplicaId,
   Unsupported,
   writeRefusedOutcome,
@@ -41,6 +42,7 @@ import type { ActionOrigin, RunAction, WorkflowHooks } from "../../outbox/outbox
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { CHILD_NOTE, encodeEvent, eventsOf, type HistoryEvent, noteOf, rulesOfHistory } from "./history.ts"
 import { applyReport, type EffectReport } from "../../outbox/open-effect.ts"
+import { PROBE_METHOD, probesOf, REPLY_LOST } from "./probe.ts"
 import { type LiveRun, replayRun, type WorkflowCode } from "./replay.ts"
 import { restartObstacleOf, successorOf } from "./restart.ts"
 import { runStatusOf } from "./run-status.ts"
@@ -134,23 +136,44 @@ export class WorkflowEngine implements WorkflowHooks {
     const member = this.#options.definitions.get(message.type)?.members.get(message.member)
     const started = member?.workflow && decodeSettled(outcome)
     if (started === undefined || "error" in started) return false
-    // With an idempotency key, the run may be an earlier one.
+    // With an idempotency key, or after a restore of the parent, the run may be an earlier one.
     const run = this.#outbox.runs.get(parseRunId(started.value)?.token ?? "")
     if (run === undefined)
       this.#outbox.reply(parent, message, failureOutcome("UnknownRun", "the child run has been forgotten"))
-    else this.#store({ ...run, parents: [...run.parents, parent] })
+    else if (!(this.#outbox.rescuesRuns && run.parents.some((one) => isSameStep(one, parent))))
+      this.#store({ ...run, parents: [...run.parents, parent] })
     return true
   }
 
-  /** Handles a step's reply, or the cancellation of a child run. Returns false for any other message. */
+  /** Handles a step's reply, and the cancellation or probe of a child run. Returns false for any other message. */
   handle(delivery: Delivery): boolean {
-    const { kind, step: address, args: outcome } = delivery.message
+    const { message } = delivery
+    const { kind, step: address } = message
+    const isProbe = message.member === PROBE_METHOD && this.#outbox.rescuesRuns
+    if (isProbe && kind === "request") return this.#childOf(delivery) !== undefined
     if (kind === "cancel") this.#cancelChild(delivery)
     if (kind !== "reply" || address === undefined) return kind === "cancel"
     const { token, step } = address
+    if (isProbe && keepsResult(this.#outbox.runs.get(token), step)) return true
+    const outcome = isProbe ? REPLY_LOST : message.args
     const input = { _tag: "End", step, atMs: this.#entry.nowMs, outcome } as const
-    if (isOutcome(outcome)) this.#update(token, (update) => update.reply(step, outcome), input)
+    if (isOutcome(outcome)) this.#update(token, (update) => update.reply(step, outcome, message), input)
     return true
+  }
+
+  probe(token: string, group: GroupName): void {
+    const { runs, routes } = this.#outbox
+    const run = runs.get(token)
+    if (run === undefined || !isOpen(run)) return
+    let live: LiveRun | string | undefined
+    // A link need not list a class that names its group. Only the code knows that group.
+    const namedGroupOf = (step = 0): GroupName | undefined => {
+      live ??= this.#liveRunOf(run, workflowRulesOf(this.#entry.semantics))
+      const spec = typeof live === "string" ? undefined : live.execution.open.get(step)?.spec
+      return spec && "member" in spec ? routes.groupOf(spec.definition) : undefined
+    }
+    for (const probe of probesOf(run))
+      if ((routes.groupOf(probe) ?? namedGroupOf(probe.step?.step)) === group) this.#outbox.post(group, probe)
   }
 
   /** Applies a voter's statements about the effects that it runs. */
@@ -291,6 +314,8 @@ export class WorkflowEngine implements WorkflowHooks {
   }
 
   #start({ type, key, trace, hops }: ActionOrigin, { token, member, args, callerName }: StartAction): void {
+    // A sender that was restored alone repeats its message, which then finds the run that it has started.
+    if (this.#outbox.rescuesRuns && this.#outbox.runs.get(token) !== undefined) return
     const version = this.#options.definitions.get(type)?.members.get(member)?.workflow?.version ?? 1
     const run: Run = {
       token: copyString(token),
@@ -324,12 +349,18 @@ export class WorkflowEngine implements WorkflowHooks {
   #cancelChild(delivery: Delivery): void {
     const { message } = delivery
     const parent = senderStepOf(delivery)
-    const isParent = (one: StepAddress): boolean => parent !== undefined && isSameStep(one, parent)
-    const [child] = this.#outbox.runs.openOf(message, ({ parents }) => parents.some(isParent))
+    const child = this.#childOf(delivery)
     if (child === undefined || parent === undefined) return
     if (child.parents.length === 1) return this.#cancel(child.token)
-    this.#store({ ...child, parents: child.parents.filter((one) => !isParent(one)) })
+    this.#store({ ...child, parents: child.parents.filter((one) => !isSameStep(one, parent)) })
     this.#outbox.reply(parent, message, failureOutcome("Cancelled", "the step was cancelled"))
+  }
+
+  /** Returns the open run for which the step that has sent a message waits. */
+  #childOf(delivery: Delivery): Run | undefined {
+    const parent = senderStepOf(delivery)
+    const isParent = (one: StepAddress): boolean => parent !== undefined && isSameStep(one, parent)
+    return this.#outbox.runs.openOf(delivery.message, ({ parents }) => parents.some(isParent))[0]
   }
 
   #update(token: string, change: (update: RunUpdate) => void, input?: HistoryEvent): void {
@@ -443,6 +474,10 @@ function withInput(run: Run, input: HistoryEvent): Run {
   const ended = input._tag === "End" ? input.step : undefined
   const effects = orNone(run.effects.filter(({ step }) => step !== ended))
   return { ...run, pending: run.pending + encodeEvent(input), effects }
+}
+
+function keepsResult(run: Run | undefined, step: number): boolean {
+  return eventsOf(run?.pending ?? "").some((event) => event._tag === "End" && event.step === step)
 }
 
 /** A result that is nested up to the encoder's limit exceeds that limit inside a status. */

@@ -127,6 +127,26 @@ describe("a primary that a workflow calls", () => {
     expect(run()?.result).toEqual([1, 1])
   })
 
+  it.each([
+    ["refuses a probe only after a slow handler has replied", 1],
+    ["refuses the probe of a reply that a reset has given up", "ReplyLost"],
+  ])("%s", (_, answer) => {
+    const { flows, store, network, advance, start } = linkStore({ isAsync: true })
+    if (answer === 1) store.slow.add("s")
+    else network.losesReplies = true
+    const run = start("ask", [["add", 1]])
+    const { address: from, outbound } = store.outboxOf()
+    const to = outbound.get(flows.outbox.address)?.last
+    if (to !== undefined)
+      flows.change({ _tag: "Reset", from, expected: flows.outbox.inbound.cursorOf(from), to })
+    flows.change({ _tag: "Probe", group: store.name, tokens: [parseRunId(run()?.id)?.token ?? ""] })
+    network.losesReplies = false
+    advance(500)
+    store.finish()
+    advance(5000)
+    expect([run()?.result, store.outboxOf().deadLetterCount]).toEqual([[answer], 0])
+  })
+
   it("executes no request until an operator enables workflows", () => {
     const { store, advance, start } = linkStore({ isEnabled: false })
     const run = start("ask", [["add", 1]])

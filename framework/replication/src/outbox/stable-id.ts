@@ -1,0 +1,41 @@
+import { digest } from "@lockstep/core"
+import type { Delivery } from "./inbox.ts"
+import type { Message } from "./message.ts"
+
+// A delivery's id normally names its place in a log or a channel, which a restore changes. A message that may lead to
+// an outside effect gets an id from its cause instead, so work that a restored group repeats has the ids that it had.
+// That id travels behind the traceparent, where earlier versions of Lockstep ignore it, and no caller can put one.
+
+/** The most characters of a caller's trace context that a message keeps. */
+export const TRACEPARENT_LENGTH = 55
+const ID_LENGTH = 24
+
+/** Returns the message with an id that depends only on its cause and its receiver. */
+export function withStableId(message: Message, cause: string): Message {
+  const { type, key, member, trace } = message
+  const id = digest(`${cause}\0${type}\0${member}\0${key}`).slice(0, ID_LENGTH)
+  return { ...message, trace: `${trace.slice(0, TRACEPARENT_LENGTH).padEnd(TRACEPARENT_LENGTH)}\n${id}` }
+}
+
+export function stableIdOf({ trace }: Message): string | undefined {
+  return trace.length > TRACEPARENT_LENGTH ? trace.slice(TRACEPARENT_LENGTH + 1) : undefined
+}
+
+/**
+ * Moves a message's stable id into its delivery. A state machine's command keeps its usual id behind it: the id seeds
+ * `context.random()`, and the caller of a workflow can compute the stable one.
+ */
+export function identify(delivery: Delivery, { hasEffects }: { readonly hasEffects: boolean }): Delivery {
+  const { message } = delivery
+  const id = `${stableIdOf(message)}${hasEffects ? "" : `+${delivery.id}`}`
+  return {
+    ...delivery,
+    id,
+    message: { ...message, trace: message.trace.slice(0, TRACEPARENT_LENGTH).trimEnd() },
+  }
+}
+
+/** Returns the part of a delivery's id that a restore keeps, if the backup holds the delivery or its cause. */
+export function stablePartOf({ id }: Delivery): string {
+  return id[ID_LENGTH] === "+" ? id.slice(0, ID_LENGTH) : id
+}
