@@ -1,6 +1,8 @@
 import { once } from "node:events"
 import { readdirSync, readFileSync } from "node:fs"
-import { connectDynamic } from "lockstep/dynamic"
+import { type Connection, openConnection } from "@lockstep/nats"
+import { changeOutbox, readOutboxes } from "@lockstep/operator"
+import { connectDynamic, type DynamicClient } from "@lockstep/runtime/dynamic"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { verifyArchive } from "../src/backup/archive.ts"
 import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
@@ -53,10 +55,12 @@ export const actors = [${actors}]
 }
 
 let settings: object
+let operator: Connection
 
-async function caller() {
-  const options = operatorConnectionOptionsOf(readManifest(project.path("lockstep.yaml")))
-  return await connectDynamic({ ...options, group: "bank", keyFile: project.path("keys/caller-shop.key") })
+const login = () => operatorConnectionOptionsOf(readManifest(project.path("lockstep.yaml")))
+
+async function caller(): Promise<DynamicClient> {
+  return await connectDynamic({ ...login(), group: "bank", keyFile: project.path("keys/caller-shop.key") })
 }
 
 /** Runs a command on a machine that has other classes, and no links in its manifest. */
@@ -71,6 +75,15 @@ async function frozenBackup() {
   const backup = project.start("backup", "frozen.backup")
   await once(backup.child.stderr, "data")
   return { ...backup, thaw: () => (backup.child.kill("SIGCONT"), backup.ended) }
+}
+
+/** Waits until the group keeps no batch that it could send again. */
+async function untilAcknowledged(group: string): Promise<void> {
+  const channels = async () =>
+    (await readOutboxes(operator, { group })).flatMap(({ reports }) => reports[0]?.outbound ?? [])
+  await expect
+    .poll(async () => (await channels()).filter(({ last, trimmed }) => last.number > trimmed.number), POLL)
+    .toEqual([])
 }
 
 function chargesOf(key: string): ReadonlyArray<string> {
@@ -91,9 +104,13 @@ beforeAll(async () => {
   })
   supervisor.start("server-n0", "replica-r0", "truncation")
   await deployed.succeed("apply")
+  operator = await openConnection({ ...login(), name: "test" })
 }, 180_000)
 
-afterAll(() => deployed[Symbol.asyncDispose]())
+afterAll(async () => {
+  await operator?.close()
+  await deployed[Symbol.asyncDispose]()
+})
 
 describe("two linked groups with runs", { timeout: 300_000 }, () => {
   it("are both covered by commands on a machine whose classes lack one", async () => {
@@ -113,6 +130,9 @@ describe("two linked groups with runs", { timeout: 300_000 }, () => {
       { group: "billing", messaging: true },
     ])
     const older = sourceOf({ actors: "Order" })
+    expect((await runWith(older, "doctor")).stdout).toMatch(
+      /warning +groups\n.*group billing.*ok +backups\n.*group billing is \d+ minutes? old/s,
+    )
     expect((await runWith(older, "status")).stdout).toContain("billing")
     expect(await runWith(older, "upgrade", "--dry-run", "--watch", "0", "--min-calls", "0")).toMatchObject({
       code: 3,
@@ -122,11 +142,12 @@ describe("two linked groups with runs", { timeout: 300_000 }, () => {
 
   it("are backed up while other commands run, but not if a message gets through", async () => {
     await using client = await caller()
+    const starting = frozenBackup()
     using first = await frozenBackup()
-    using second = await frozenBackup()
+    using second = await starting
     await client.call("Order", "held", "confirm")
     await client.call("Order", "held", "checkout")
-    await deployed.succeed("channels", "limits", "hops=500")
+    await changeOutbox(operator, { group: "billing", change: { _tag: "Drop", letters: [] } })
     expect(await first.thaw()).toMatchObject({ code: 0 })
     expect(await deployed.succeed("channels")).toMatch(
       new RegExp(`paused by backup \\w+ \\(process ${second.child.pid} on [^)]*\\)\\.`),
@@ -159,5 +180,40 @@ describe("two linked groups with runs", { timeout: 300_000 }, () => {
         /cannot continue 1 open run of group bank.*\n.*Order\.checkout of "held"\n.*step 1.*\nDry run/,
       ),
     })
+  })
+
+  it("go back one at a time, keep the ids of effects, and fail only the calls that were given up", async () => {
+    const checkout = async (client: DynamicClient, key: string) =>
+      String((await client.call("Order", key, "checkout")).result)
+    const confirm = async (client: DynamicClient, key: string, charges: number) => {
+      await client.call("Order", key, "confirm")
+      await expect.poll(() => chargesOf(key), POLL).toHaveLength(charges)
+    }
+    const goBack = (group: string) =>
+      deployed.succeed("restore", "night.backup", "--group", group, "--replace")
+    const reset = (from: string, to: string) =>
+      deployed.succeed("channels", "reset", from, to, "--timeout", "60")
+    await using before = await caller()
+    const [saved, lost] = [await checkout(before, "saved"), await checkout(before, "lost")]
+    await confirm(before, "saved", 1)
+    await deployed.succeed("backup", "night.backup")
+    await confirm(before, "lost", 1)
+    await untilAcknowledged("bank")
+
+    await goBack("billing")
+    await reset("bank", "billing")
+    await expect(before.run(lost).result()).rejects.toMatchObject({ code: "ReplyLost" })
+    await using between = await caller()
+    await between.call("Card", "saved", "confirm")
+    expect(await before.run(saved).result()).toBe("paid")
+    await untilAcknowledged("billing")
+
+    await goBack("bank")
+    await reset("bank", "billing")
+    await reset("billing", "bank")
+    await using after = await caller()
+    await confirm(after, "lost", 2)
+    expect(new Set(chargesOf("lost")).size).toBe(1)
+    await expect(after.run(saved).result()).rejects.toMatchObject({ code: "ReplyLost" })
   })
 })

@@ -42,7 +42,15 @@ const WRITE_BYTES = 256 * 1024
 export const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const
 
 /** Writes an archive that only its owner can read. `file` is replaced only by a complete, synced archive. */
-export async function writeArchive(file: string, records: AsyncIterable<ArchiveRecord>): Promise<void> {
+export function writeArchive(file: string, records: AsyncIterable<ArchiveRecord>): Promise<void> {
+  return writeWholeFile(file, (handle) => sendArchive(records, (bytes) => handle.writeFile(bytes)))
+}
+
+/** The file appears only when it is complete, and only its owner can read it. */
+export async function writeWholeFile(
+  file: string,
+  write: (handle: FileHandle, path: string) => Promise<unknown>,
+): Promise<void> {
   const unfinished = `${file}.${randomBytes(4).toString("hex")}.partial`
   const discard = (): void => rmSync(unfinished, { force: true })
   const interrupt = (signal: NodeJS.Signals): void => {
@@ -55,7 +63,7 @@ export async function writeArchive(file: string, records: AsyncIterable<ArchiveR
   })
   for (const signal of SIGNALS) process.once(signal, interrupt)
   try {
-    await sendArchive(records, (bytes) => handle.writeFile(bytes))
+    await write(handle, unfinished)
     await handle.sync()
     renameSync(unfinished, file)
     syncFolder(dirname(file))

@@ -2,6 +2,7 @@ import { GroupName } from "@lockstep/core"
 import { type Connection, openConnection, writeBackupTime } from "@lockstep/nats"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
+import { announceDeployment } from "../deployment/address.ts"
 import { retryWhileUnavailable } from "../deployment/deployment.ts"
 import { checkNames } from "../deployment/replica-selection.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
@@ -23,6 +24,7 @@ export async function backUp(
   options: DestinationOptions & { readonly manifest: string; readonly without: ReadonlyArray<string> },
 ): Promise<void> {
   const { without, timeoutMs } = options
+  announceDeployment(options.manifest)
   const manifest = readManifest(options.manifest)
   checkNames(
     "--without",

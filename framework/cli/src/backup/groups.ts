@@ -2,7 +2,7 @@ import { type Connection, listGroups } from "@lockstep/nats"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { findEvidenceOfGroup } from "../apply/lost-log.ts"
 import { retryWhileUnavailable } from "../deployment/deployment.ts"
-import { findUnlistedGroups, readLiveModes } from "../deployment/live-groups.ts"
+import { findUnlistedGroups, readLiveModes, warnOfForgottenGroups } from "../deployment/live-groups.ts"
 import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { selectNames } from "../deployment/replica-selection.ts"
 import { type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
@@ -24,6 +24,7 @@ export async function findGroupsToCopy(
 ): Promise<ReadonlyArray<GroupAccess>> {
   const { manifest } = project
   const existing = await retryWhileUnavailable(timeoutMs, () => listGroups(connection))
+  if (groups.length === 0) warnOfForgottenGroups(manifest, existing)
   const listed = await findProjectGroups(project, connection)
   const listedModes = new Map(listed.map((one) => [one.manifest.group, one.classes.mode]))
   const unlisted = await findUnlistedGroups(connection, manifest, [...listedModes.keys()])

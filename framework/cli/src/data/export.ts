@@ -1,9 +1,7 @@
-import { randomBytes } from "node:crypto"
-import { existsSync, renameSync, rmSync } from "node:fs"
-import { type FileHandle, open } from "node:fs/promises"
-import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
+import { existsSync } from "node:fs"
+import { Failure, formatCountOf } from "@lockstep/operator/text"
 import { openSqlite } from "@lockstep/runtime"
-import { SIGNALS } from "../backup/archive.ts"
+import { writeWholeFile } from "../backup/archive.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { findClassName, missingClassText } from "./class-fields.ts"
@@ -102,30 +100,4 @@ function lineOf({ type, key, version, fields }: SnapshotActor, { classes }: Snap
     : undefined
   const unchecked = problem === undefined ? undefined : true
   return `${JSON.stringify({ class: type, key, version, state: jsonOfFields(fields), unchecked })}\n`
-}
-
-/** The file appears only when it is complete, and only its owner can read it. */
-async function writeWholeFile(
-  file: string,
-  write: (handle: FileHandle, path: string) => Promise<void>,
-): Promise<void> {
-  const unfinished = `${file}.${randomBytes(4).toString("hex")}.partial`
-  const discard = (): void => rmSync(unfinished, { force: true })
-  await using handle = await open(unfinished, "wx", 0o600).catch((cause: unknown) => {
-    const message = `${file} cannot be written: ${errorMessageOf(cause)}`
-    throw new Failure("refused", message, "name a file in a folder that exists and that you may write to")
-  })
-  const interrupt = (signal: NodeJS.Signals): void => {
-    discard()
-    process.kill(process.pid, signal)
-  }
-  for (const signal of SIGNALS) process.once(signal, interrupt)
-  try {
-    await write(handle, unfinished)
-    await handle.sync()
-    renameSync(unfinished, file)
-  } finally {
-    for (const signal of SIGNALS) process.off(signal, interrupt)
-    discard()
-  }
 }

@@ -12,6 +12,8 @@ import { modeFromRules, type ReplicationMode } from "@lockstep/replication"
 import { connectDynamic, isFoundByName } from "@lockstep/runtime/dynamic"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { groupNamesOf, type Manifest } from "../manifest/manifest.ts"
+import { printStderr } from "../subcommand.ts"
+import { recordedGroupsOf } from "./missing-group.ts"
 
 /** A group of the project that is on the servers, but in which the classes on this machine have no class. */
 export interface UnlistedGroup {
@@ -47,6 +49,15 @@ export async function findUnlistedLiveGroups(
 ): Promise<ReadonlyArray<string>> {
   const unlisted = await findUnlistedGroups(connection, manifest, listed)
   return unlisted.filter(({ replicas }) => replicas.length > 0).map(({ group }) => group)
+}
+
+/** Warns of each group that has existed, and of which neither the servers nor the classes on this machine know. */
+export function warnOfForgottenGroups(manifest: Manifest, existing: ReadonlyArray<string>): void {
+  for (const group of recordedGroupsOf(manifest))
+    if (!existing.includes(group) && !groupNamesOf(manifest).includes(group))
+      printStderr(
+        `Warning: this command leaves out group ${group}, which groups.json beside the keys records. The servers lack it, and no class here belongs to it.`,
+      )
 }
 
 /** Another project may share the account, but not the authority. */

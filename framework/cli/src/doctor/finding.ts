@@ -18,7 +18,12 @@ export interface DoctorWarning extends DoctorFinding {
   readonly isWarning: true
 }
 
-export type DoctorObservation = DoctorFinding | DoctorWarning | DoctorGap
+/** A fact that needs no action. */
+interface DoctorNote {
+  readonly note: string
+}
+
+export type DoctorObservation = DoctorFinding | DoctorWarning | DoctorGap | DoctorNote
 
 /** The result of one `lockstep doctor` check. `unknown` means that the check could not run, or only in part. */
 export interface DoctorCheckResult {
@@ -27,6 +32,8 @@ export interface DoctorCheckResult {
   readonly findings: ReadonlyArray<DoctorFinding>
   /** The parts that the check could not examine. Absent if it examined everything. */
   readonly unexamined?: ReadonlyArray<string>
+  /** Facts that need no action. Absent if there are none. */
+  readonly notes?: ReadonlyArray<string>
 }
 
 export function toDoctorCheckResult(check: string, observed: Iterable<DoctorObservation>): DoctorCheckResult {
@@ -34,12 +41,25 @@ export function toDoctorCheckResult(check: string, observed: Iterable<DoctorObse
   const all = [...new Map(Array.from(observed, (one) => [JSON.stringify(one), one])).values()]
   const findings = all.filter((one) => "found" in one)
   const unexamined = all.flatMap((one) => ("unexamined" in one ? [one.unexamined] : []))
+  const notes = all.flatMap((one) => ("note" in one ? [one.note] : []))
   const trouble = findings.every((one) => "isWarning" in one) ? "warning" : "failed"
   const result = findings.length > 0 ? trouble : unexamined.length > 0 ? "unknown" : "ok"
-  return { check, result, findings, ...(unexamined.length > 0 && { unexamined }) }
+  return {
+    check,
+    result,
+    findings,
+    ...(unexamined.length > 0 && { unexamined }),
+    ...(notes.length > 0 && { notes }),
+  }
 }
 
-export function formatDoctorCheckResult({ check, result, findings, unexamined }: DoctorCheckResult): string {
+export function formatDoctorCheckResult({
+  check,
+  result,
+  findings,
+  unexamined,
+  notes = [],
+}: DoctorCheckResult): string {
   const lines = [
     ...findings.flatMap(({ found, stack = [], remedy }) =>
       [found].concat(
@@ -48,6 +68,7 @@ export function formatDoctorCheckResult({ check, result, findings, unexamined }:
       ),
     ),
     ...(unexamined ?? []).map((reason) => `Not checked: ${reason}`),
+    ...notes,
   ]
   // parts of the text come from replicas and servers, so strip terminal control characters
   return [

@@ -11,11 +11,13 @@ import { type GroupStatusSnapshot, readLog } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { needsTruncation } from "@lockstep/runtime"
 import { readMemberDifference } from "../deployment/cluster-members.ts"
+import { findUnlistedLiveGroups } from "../deployment/live-groups.ts"
 import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
 import { findProjectGroups, type Project } from "../project/project.ts"
+import { type BackupTimes, readBackupTimes } from "./backups.ts"
 import type { DoctorFinding, DoctorObservation } from "./finding.ts"
 import { checkRemovedClasses } from "./removed-classes.ts"
 import { surveyUntilCaughtUp } from "./replicas.ts"
@@ -37,6 +39,9 @@ export interface DeploymentObservations {
   readonly groups: ReadonlyArray<ObservedGroup>
   /** The reasons why a server or a group could not be examined. */
   readonly obstacles: ReadonlyArray<DoctorFinding>
+  /** Those of `groups` to which no class on this machine belongs. */
+  readonly unlisted?: ReadonlyArray<string>
+  readonly backupTimes?: BackupTimes
   readonly removedClasses?: ReadonlyArray<DoctorObservation>
   readonly truncation: ReadonlyArray<DoctorObservation>
 }
@@ -68,12 +73,26 @@ export async function observeDeployment(
     const manifests = project
       ? (await findProjectGroups(project, connection)).map((group) => group.manifest)
       : groupNamesOf(manifest).map((name) => manifestOfGroup(manifest, name))
+    const unlisted = await findUnlistedLiveGroups(
+      connection,
+      manifest,
+      manifests.map(({ group }) => group),
+    )
+    manifests.push(...unlisted.map((name) => manifestOfGroup(manifest, name)))
     groups = await surveyGroups(connection, manifests, obstacles)
     const surveys = groups.flatMap(({ survey }) => survey ?? [])
     const truncation = await checkTruncation(connection, surveys)
     groups = await Promise.all(groups.map((group) => withSizesAfterTruncation(connection, group)))
     const removed = await Promise.all(surveys.map((survey) => checkRemovedClasses(connection, survey)))
-    return { servers, groups, obstacles, truncation, removedClasses: removed.flat() }
+    return {
+      servers,
+      groups,
+      obstacles,
+      truncation,
+      removedClasses: removed.flat(),
+      unlisted: project ? unlisted : [],
+      backupTimes: await readBackupTimes(connection, surveys),
+    }
   } catch (cause) {
     const truncation = [{ unexamined: "the logs could not be read" }]
     return { servers, groups, obstacles: [...obstacles, findingOf(cause, manifest)], truncation }

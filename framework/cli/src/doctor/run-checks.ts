@@ -3,6 +3,7 @@ import { managesServers } from "../manifest/existing-cluster.ts"
 import { linkedGroupsOf } from "../manifest/links.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { findProjectGaps, loadProject, type Project } from "../project/project.ts"
+import { checkBackups } from "./backups.ts"
 import { checkCertificates, checkServedCertificates } from "./certificates.ts"
 import { checkLogSpace, checkReplicaVolumes, checkServerStorage } from "./disks.ts"
 import { checkKeyPermissions, killTimeoutMsOf } from "./files.ts"
@@ -68,8 +69,23 @@ export async function runDoctorChecks(
     truncation: [...seen.truncation, ...checkEachGroup(seen, () => [])],
     ...(removedClasses.length > 0 && { "removed classes": removedClasses }),
     ...messagingChecksOf(seen),
+    ...coverageChecksOf(manifest, seen),
   }
   return Object.entries(checks).map(([check, observed]) => toDoctorCheckResult(check, observed))
+}
+
+/** Returns only the checks that have something to say. */
+function coverageChecksOf(
+  manifest: Manifest,
+  { unlisted = [], backupTimes = new Map() }: DeploymentObservations,
+): Record<string, Iterable<DoctorObservation>> {
+  const groups = unlisted.map((group) => ({
+    found: `replicas host group ${group}, but no class on this machine belongs to it`,
+    remedy: "get the code that the replicas run, before you run lockstep render, apply or upgrade here",
+    isWarning: true,
+  }))
+  const backups = checkBackups(backupTimes, { everyMs: manifest.backups?.every, nowMs: Date.now() })
+  return { ...(groups.length > 0 && { groups }), ...(backups.length > 0 && { backups }) }
 }
 
 /** Returns no checks for a project that does not use messaging. */

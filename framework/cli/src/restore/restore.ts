@@ -14,6 +14,7 @@ import {
 } from "../backup/archive.ts"
 import { recordBackup } from "../backup/backup.ts"
 import { Progress, withProgress } from "../backup/progress.ts"
+import { warnOfForgottenGroups } from "../deployment/live-groups.ts"
 import { checkNames, selectNames } from "../deployment/replica-selection.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import type { Project } from "../project/project.ts"
@@ -63,7 +64,8 @@ export async function restore(options: RestoreOptions): Promise<void> {
   await using connection = await retryWhileUnavailable(Math.min(timeoutMs, CONNECT_TIMEOUT_MS), () =>
     openConnection(operator),
   )
-  await retryWhileUnavailable(timeoutMs, () => listGroups(connection))
+  const existing = await retryWhileUnavailable(timeoutMs, () => listGroups(connection))
+  if (archive === undefined && options.groups.length === 0) warnOfForgottenGroups(project.manifest, existing)
   const plan = await (archive === undefined
     ? planRebuild(connection, project, options)
     : planFromArchive(connection, project, { ...options, archive }))

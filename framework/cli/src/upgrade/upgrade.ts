@@ -1,5 +1,6 @@
 import { Failure } from "@lockstep/operator/text"
 import { acceptWorkflowCalls, findOutdatedLinks } from "../apply/messaging.ts"
+import { announceDeployment } from "../deployment/address.ts"
 import type { Deployment } from "../deployment/deployment.ts"
 import { readManifest } from "../manifest/read.ts"
 import { print, printStderr, shutdownSignal } from "../subcommand.ts"
@@ -30,6 +31,7 @@ interface UpgradeOptions extends GateOptions {
 export async function upgradeProject(options: UpgradeOptions): Promise<void> {
   process.env["TZ"] = "UTC" // replicas always run in UTC
   const { restart: template, timeoutMs } = options
+  announceDeployment(options.manifest)
   const manifest = readManifest(options.manifest)
   checkRestartTemplate(template, manifest)
   const target = await openTarget(manifest, options)

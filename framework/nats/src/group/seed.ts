@@ -6,6 +6,7 @@ import { type Connection, LogUnavailable } from "../connection/connection.ts"
 import { LogConsumerPool } from "../log/consumer.ts"
 import { parseDelivery } from "../log/delivery.ts"
 import { addStream, callJetStreamWithRetries, readStreamInfo } from "../log/stream.ts"
+import { updateStream } from "../log/stream-update.ts"
 
 // A restored group's first state, its seed, reaches the replicas through a separate stream. Only the operator
 // may write to that stream, and the logs' metadata holds the seed's digest.
@@ -106,14 +107,12 @@ export async function purgeSeeds(connection: Connection, group: GroupName): Prom
 }
 
 /** Makes room for `addedBytes` in a seed stream that has a size limit, or gives back the room that it no longer needs. */
-function fitLimit(connection: Connection, group: GroupName, addedBytes: number): Promise<void> {
-  const stream = seedStreamName(group)
-  return callJetStreamWithRetries(connection, `could not resize stream ${stream}`, async (streams) => {
-    const { config, state } = await streams.info(stream)
-    const needed = state.bytes + addedBytes + ROOM_BYTES
-    if (config.max_bytes <= 0 || (addedBytes > 0 && config.max_bytes >= needed)) return
-    await streams.update(stream, { max_bytes: Math.ceil(GROWTH * needed) })
-  })
+async function fitLimit(connection: Connection, group: GroupName, addedBytes: number): Promise<void> {
+  const info = await readStreamInfo(connection, seedStreamName(group))
+  if (info === undefined || info.config.max_bytes <= 0) return
+  const needed = info.state.bytes + addedBytes + ROOM_BYTES
+  if (addedBytes > 0 && info.config.max_bytes >= needed) return
+  await updateStream(connection, info.config.name, () => ({ max_bytes: Math.ceil(GROWTH * needed) }))
 }
 
 /** Stores bytes in the seed stream, and returns the position of each message. Rejects with LogUnavailable. */

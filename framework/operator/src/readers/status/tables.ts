@@ -121,7 +121,7 @@ function messageTables({ messaging = [] }: GroupOverview): ReadonlyArray<StatusT
     const { partition, backlogBytes, inbox, timers, deadLetters, stalledChannels, settings } = outbox
     const troubles = [
       ...(stalledChannels > 0 ? [`${formatCount(stalledChannels)} stalled`] : []),
-      ...(settings.isPaused ? ["paused"] : []),
+      ...(settings.isPaused ? ["paused"] : settings.leases ? ["paused by a backup"] : []),
     ]
     const backlog = formatBytes(backlogBytes)
     return [

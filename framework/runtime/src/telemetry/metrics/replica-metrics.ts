@@ -174,7 +174,7 @@ function collectMessaging(
   { outbox, relay, executed }: MessagingView,
   backlogged: Set<string>,
 ): void {
-  const { limits, isPaused } = outbox.settings
+  const { limits } = outbox.settings
   const stalled = [...outbox.outbound.all()].filter(({ to }) => relay.isStalled(to))
   report("messagesExecuted", executed, attributes)
   report("backlog", outbox.backlog.bytes, attributes)
@@ -185,7 +185,7 @@ function collectMessaging(
   report("runsOpen", outbox.runs.openCount, attributes)
   report("runsSuspended", outbox.runs.suspendedCount, attributes)
   report("channelsStalled", stalled.length, attributes)
-  report("channelsPaused", isPaused ? 1 : 0, attributes)
+  report("channelsPaused", outbox.isPaused ? 1 : 0, attributes)
   // A dead letter may name any class, so the number of series needs a limit.
   for (const [type] of outbox.backlog.classes) if (backlogged.size < CLASS_SERIES_MAX) backlogged.add(type)
   for (const type of backlogged)

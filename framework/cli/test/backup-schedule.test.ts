@@ -2,6 +2,7 @@ import { readdirSync, utimesSync } from "node:fs"
 import { Readable } from "node:stream"
 import { describe, expect, it } from "vitest"
 import { openDestination } from "../src/backup/destination.ts"
+import { checkBackups } from "../src/doctor/backups.ts"
 import { Project } from "./program.ts"
 
 const ARCHIVE = "lockstep backup 1\n"
@@ -48,4 +49,18 @@ describe("a backup into a folder", () => {
       await expect(openDestination("bank", { ...FLAGS, ...flags })).rejects.toMatchObject({ kind: "usage" })
     },
   )
+})
+
+describe("the doctor's check of backups", () => {
+  const HOUR_MS = 3_600_000
+  it.each([
+    [undefined, undefined, []],
+    [1, undefined, [{ found: "no backup of group bank is recorded", isWarning: true }]],
+    [1, 2, [{ note: expect.stringContaining("2 hours old") }]],
+    [1, 3, [{ found: expect.stringContaining("3 hours old"), isWarning: true }]],
+    [undefined, 8 * 24, [{ found: expect.stringContaining("8 days old"), isWarning: true }]],
+  ])("judges a schedule of %s hours and an age of %s hours", (every, age, expected) => {
+    const times = new Map([["bank", age && -age * HOUR_MS]])
+    expect(checkBackups(times, { everyMs: every && every * HOUR_MS, nowMs: 0 })).toMatchObject(expected)
+  })
 })
