@@ -1,6 +1,8 @@
 import { rmSync } from "node:fs"
+import { findFreePorts } from "@lockstep/nats"
 import { expect, it } from "vitest"
 import { counter, Deployed, Load } from "./deployed.ts"
+import { writeManifest } from "./supervisor.ts"
 
 /** A slow migration: ten million iterations per actor. */
 const MIGRATED = {
@@ -47,6 +49,26 @@ it("fails no call during replacements, a refused build and an upgrade", { timeou
   await load.round()
   supervisor.start("server-n1")
   expect(await group.succeed("apply")).toBe("")
+
+  // A fourth server joins. The first one leaves while it runs, and hands over its copies.
+  const [port, routePort] = await findFreePorts(2)
+  const servers = [...manifest.log.servers, { name: "n3", host: "localhost", zone: "d", port, routePort }]
+  await group.render({ ...manifest, replicas, log: { ...manifest.log, servers } })
+  supervisor.reload()
+  await writeManifest(project, { ...manifest, replicas, log: { ...manifest.log, servers: servers.slice(1) } })
+  expect(await project.run("apply")).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining("server n0 is not in the manifest, and cannot be removed without n3"),
+  })
+  supervisor.start("server-n3")
+  await expect
+    .poll(() => project.run("apply", "--dry-run"), { timeout: 60_000 })
+    .toMatchObject({ stdout: "remove server n0\n" })
+  expect((await project.run("doctor")).stdout).toContain("server n0 is not in the manifest, but still counts")
+  expect(await group.succeed("apply")).toBe("remove server n0\n")
+  await supervisor.stop("server-n0")
+  for (const { copies } of (await group.survey()).logs)
+    expect(copies.map(({ server }) => server).toSorted()).toEqual(["n1", "n2", "n3"])
 
   // Upgrade to a build with an undeclared change of behaviour.
   using hiding = group.upgrade(

@@ -15,6 +15,7 @@ import { readGuestAccounts } from "./guests.ts"
 import { keyListMetadataOf } from "./key-list.ts"
 import { userNameOf } from "./login.ts"
 import { publicKeysOf } from "./nkeys.ts"
+import { systemUsersOf } from "./system-user.ts"
 
 /** The NATS subjects that a user may use. All others are denied. */
 export interface Permissions {
@@ -53,7 +54,10 @@ export function natsAccountsOf(manifest: Manifest): {
   const accounts = [own, ...guests].map((one) => [one.account, accountConfigOf(one, SYSTEM_ACCOUNT)])
   const holders = [...natsPermissionsOf(manifest).keys()]
   return {
-    accounts: { [SYSTEM_ACCOUNT]: { exports: [SETTINGS_EXPORT] }, ...Object.fromEntries(accounts) },
+    accounts: {
+      [SYSTEM_ACCOUNT]: { exports: [SETTINGS_EXPORT], users: systemUsersOf(manifest) },
+      ...Object.fromEntries(accounts),
+    },
     system_account: SYSTEM_ACCOUNT,
     server_metadata: keyListMetadataOf(holders.map((holder) => [holder, publicKeysOf(manifest, holder)])),
   }
