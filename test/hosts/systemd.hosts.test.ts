@@ -87,6 +87,24 @@ describe("a project of two groups under systemd, operated by the guides", () => 
     for (const host of lab.hosts) expect(readdirSync(host.path(DATA))).toEqual([])
   })
 
+  it("adds a server and removes it, and then serves without one of the others", async () => {
+    const manifest = bank.read("lockstep.yaml")
+    const added = "    - { name: n3, host: a.example, zone: d, port: 4223, routePort: 6223 }"
+    bank.write("lockstep.yaml", manifest.replace(/^replicas:/m, `${added}\n$&`))
+    await follow("deploy", "Install")
+    bank.write("lockstep.yaml", manifest)
+    expect(await follow("membership", "Remove a server")).toContain("remove server n3")
+    expect(await follow("deploy", "Install")).toContain("server-n3 was removed")
+    lab.hosts[1]?.run("systemctl stop lockstep-bank-server-n1")
+    await load.progress()
+    const { output } = await lab.try(bank.folder, "npx lockstep doctor")
+    expect(output).toContain("server n1 does not respond")
+    expect(output).not.toMatch(/server n3|no metadata leader/)
+    lab.hosts[1]?.run("systemctl start lockstep-bank-server-n1")
+    await waitUntilHealthy()
+    expect((await load.period()).failures).toEqual([])
+  })
+
   it("rotates keys without failing a call", async () => {
     for (const heading of ["Issue the new key", "Retire the old key"]) {
       // The guide rotates r0's key. Rotate the keys of the other replicas and of the truncation service too.

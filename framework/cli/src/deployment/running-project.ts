@@ -3,17 +3,22 @@ import { LogUnavailable, UnknownGroup } from "@lockstep/nats"
 import { Failure } from "@lockstep/operator/text"
 import { type ApiClass, connectDynamic, type DynamicClient } from "@lockstep/runtime/dynamic"
 import type { Address } from "./address.ts"
+import { describeMissingGroup, isGroupRecorded } from "./missing-group.ts"
 import { printable } from "../terminal.ts"
 
 /** Connects to a project, and runs a command on it. Reports the errors of calls as a `Failure`. */
 export async function withProject<Result>(
-  { options }: Address,
+  { options, manifest }: Address,
   run: (client: DynamicClient) => Promise<Result>,
 ): Promise<Result> {
   try {
     await using client = await connectDynamic({ ...options, name: "lockstep-cli" })
     return await run(client)
   } catch (cause) {
+    if (cause instanceof UnknownGroup && manifest !== undefined && isGroupRecorded(manifest)) {
+      const { message, next } = describeMissingGroup(manifest)
+      throw new Failure("failed", `${message} Nothing was sent.`, next)
+    }
     if (cause instanceof UnknownGroup)
       throw new Failure(
         "usage",
