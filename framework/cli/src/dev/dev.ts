@@ -6,6 +6,7 @@ import { type Server, startServer } from "@lockstep/nats"
 import { type GroupOverview, type GroupsObserver, observeGroups } from "@lockstep/operator/readers"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import { DEV_SERVER_NAME } from "@lockstep/runtime"
+import { sqlRunnerOf } from "../data/sql-process.ts"
 import { startDevActivity } from "./dev-activity.ts"
 import { shutdownSignal, print, printStderr } from "../subcommand.ts"
 import { findActorsModule } from "./actors-module.ts"
@@ -75,6 +76,7 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
     observer: { look: async () => (await observer.look()).map((one) => withProblem(one, reloader)) },
     operator: { servers },
     caller: { servers, group },
+    sql: sqlRunnerOf(["--servers", servers, "--group", group]),
     activity,
   })
   const debugPort = await ports.take("inspect-port")
