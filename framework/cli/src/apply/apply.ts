@@ -2,6 +2,8 @@ import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import { checkNames } from "../deployment/replica-selection.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { Deployment } from "../deployment/deployment.ts"
+import { findUnlistedLiveGroups } from "../deployment/live-groups.ts"
+import type { Manifest } from "../manifest/manifest.ts"
 import { finishGroup, planGroupCreation, planLogGrowth, describeStaleCopies } from "./logs.ts"
 import { planMessaging } from "./messaging.ts"
 import { planRateLimits } from "./rate-limits.ts"
@@ -30,6 +32,7 @@ export async function applyManifest(options: {
     options.startEmpty,
     groups.map(({ manifest }) => manifest.group),
   )
+  await warnOfUnlistedGroups(project.manifest, groups)
   const qualify = ({ manifest }: Deployment, text: string): string =>
     groups.length === 1 || text.includes(`group ${manifest.group}:`) ? text : `${manifest.group}: ${text}`
   const plans = groups.map(async (group) =>
@@ -64,6 +67,15 @@ export async function applyManifest(options: {
       ? `Group ${names} matches the manifest and is ready.`
       : `Groups ${names} match the manifest and are ready.`,
   )
+}
+
+async function warnOfUnlistedGroups(manifest: Manifest, groups: ReadonlyArray<Deployment>): Promise<void> {
+  const [first] = groups
+  const listed = groups.map((group) => group.manifest.group)
+  for (const name of first ? await findUnlistedLiveGroups(first.connection, manifest, listed) : [])
+    printStderr(
+      `Warning: replicas host group ${name}, but no class here belongs to it, so the manifest is not applied to it.`,
+    )
 }
 
 async function waitUntilReady(deployment: Deployment): Promise<void> {

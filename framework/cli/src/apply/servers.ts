@@ -1,4 +1,13 @@
-import { type Connection, LogUnavailable, openConnection } from "@lockstep/nats"
+import { GroupName, Partition } from "@lockstep/core"
+import {
+  type Connection,
+  describeGroup,
+  listGroups,
+  LogUnavailable,
+  openConnection,
+  readStreamState,
+  streamName,
+} from "@lockstep/nats"
 import { pollServers } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import {
@@ -81,6 +90,8 @@ async function removeServer(
     if (difference.absent.length > 0) return difference.absent.map((name) => `server ${name} is offline`)
     const member = difference.unlisted.find((one) => one.peer === peer)
     if (member === undefined) return []
+    const leaderless = await findLeaderlessLog(connection)
+    if (leaderless !== undefined) return [`${leaderless} has no leader, so start the servers that hold it`]
     if (member.isOnline && streams.get(member.name) !== 0) {
       const problem = isEvacuating ? undefined : await request(system, SERVER_API.evacuate, peer)
       isEvacuating = problem === undefined
@@ -91,6 +102,19 @@ async function removeServer(
     return [(await request(system, SERVER_API.remove, peer)) ?? `${describeMember(member)} is still a member`]
   }, timeoutMs)
   if (obstacles !== undefined) throw new Error(obstacles)
+}
+
+/** A log without a majority may have its newest entries only on the server that is to be removed. */
+async function findLeaderlessLog(connection: Connection): Promise<string | undefined> {
+  for (const name of await listGroups(connection)) {
+    const { group, partitions } = await describeGroup(connection, GroupName(name))
+    for (let index = 0; index < partitions; index++) {
+      const stream = streamName(group, Partition(index))
+      const state = await readStreamState(connection, stream).catch(() => undefined)
+      if (state?.isLed !== true) return stream
+    }
+  }
+  return undefined
 }
 
 /** Returns the problem, if there is one. */
