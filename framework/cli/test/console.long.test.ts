@@ -210,6 +210,19 @@ describe.skipIf(
     expect(page.url()).not.toContain(id)
   })
 
+  it("answers a SQL query with users' text as text, and runs nothing but a query", async () => {
+    const run = async (query: string) => {
+      await page.goto(`${url}sql`)
+      await page.getByRole("textbox").fill(query)
+      await press("Run")
+    }
+    await run("-- the richest\nselect key, cents, tags from Wallet order by cents desc")
+    await expectText("Result", SHOWN)
+    await expectAccessible("sql")
+    await run("vacuum into 'copy.db'")
+    await page.getByText("must be one SELECT statement").waitFor()
+  })
+
   it("does not let a page of another origin call or read", async () => {
     const target = `${url}call?class=shop/Visitor&key=victim&method=visit`
     const other = createServer((_, response) =>

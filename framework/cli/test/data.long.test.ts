@@ -4,6 +4,8 @@ import { beforeAll, describe, expect, it, vi } from "vitest"
 import { connectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { Deployed } from "./deployed.ts"
+import { counterFiles, startDev } from "./dev-project.ts"
+import { Project } from "./program.ts"
 
 const SOURCE = `import * as l from "lockstep"
 import { YDoc } from "lockstep/yjs"
@@ -168,3 +170,21 @@ describe("the data of a signed project with two partitions", { timeout: 120_000 
     expect(logs).toMatch(/"actors-imported".*"type":"bank\/Voting","created":1,/)
   })
 })
+
+it(
+  "under lockstep dev, a query shows actors that no call has migrated yet",
+  { timeout: 120_000 },
+  async () => {
+    const files = counterFiles('stateMachine({ faults: 0, faultModel: "crash" })')
+    using project = new Project({ ...files, "counts.csv": "key,count\na,2\n=b,3" })
+    await using dev = await startDev(project)
+    expect((await project.run("import", "counts.csv", "--class", "Counter")).stderr).toContain(
+      "Using lockstep dev",
+    )
+    const next = "version: 2, migrations: { 1: ({ count }) => ({ count: 100 * count }) }"
+    project.write("actors.ts", files["actors.ts"].replace("version: 1", next))
+    await dev.waitForOutput("Reloaded")
+    const { stdout } = await project.run("sql", "--csv", "select * from Counter order by count")
+    expect(stdout).toBe("key,count\na,200\n'=b,300\n")
+  },
+)

@@ -59,6 +59,7 @@ describe("an import's input", () => {
     ["padded columns", 'id, full_name, sum\r007, "Zoë €", 1234.5', { keyColumn: "id" }],
     ["thousands separators", "key;fullName;sum\n007;Zoë €;1.234,5", { decimal: "comma" }],
     ["Windows-1252", Buffer.from(CSV.replace("€", "\u0080"), "latin1"), { encoding: "windows-1252" }],
+    ["wider than the class", "key,Notes,fullName,sum\n007,x,Zoë €,1234.5", { skip: ["notes"] }],
     ["flat JSON", '\uFEFF\r\n{"key":"007","fullName":"Zoë €","sum":1234.5}\r\n\r\n'],
   ])("may be %s", async (_, content, options) => {
     expect(await read(content, options)).toEqual([{ key: "007", fullName: "Zoë €", sum: 1234.5 }])
@@ -86,6 +87,7 @@ describe("an import's input", () => {
     ["key,sum\na,9007199254740993", "2: sum must be small enough"],
     ["key,sum\na,1,5", "2: column 3 has a value, but no name"],
     ["key,since\na,01/02/2030", "2: since must be a date"],
+    ["key,sum\na,1\nTotal,1", "3: the row looks like a total"],
     ["key,zip\na,10115", "2: zip has no type"],
     ["key,summ\na,1", '2: bank/Account has no field "summ"'],
     ['key,fullName\r\na,"x\r\ny"\r\n\r\nb,"z\r\nc,d', "5: a quote is misplaced or never closed"],

@@ -71,6 +71,10 @@ export const importCommand = Command.make(
     ignoreVersion: switchFlag("ignore-version", "Take the fields as those of the class's present version"),
     unchecked: uncheckedFlag,
     keyColumn: optionalFlag("key-column", "The column that holds the keys (default: key)"),
+    skip: Flag.String("skip").pipe(
+      Flag.withDescription("Leave out this column or field (repeatable)"),
+      Flag.atLeast(0),
+    ),
     encoding: optionalFlag(
       "encoding",
       "The file's encoding, such as windows-1252 (default: UTF-8 or UTF-16)",

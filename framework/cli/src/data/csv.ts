@@ -15,6 +15,7 @@ import { BadValue, type Fields, type NumberStyle, quoted, splitTypedName, valueO
 
 const DELIMITERS = [",", ";", "\t", "|"]
 const LINE_BREAK = /\r*\n|\r/g
+const TOTAL = /^(Grand [Tt]otal|Subtotal|Totals?|TOTALS?):?$/
 const DIALECT = {
   relax_column_count: true,
   relax_quotes: true,
@@ -118,15 +119,17 @@ class Header {
   readonly isPadded: boolean
   readonly #names: ReadonlyArray<string>
   readonly #key: number
+  readonly #skipped: ReadonlyArray<string>
   readonly #class: number
   readonly #numbers: NumberStyle
   readonly #columns = new Map<ClassFields, ReadonlyArray<Column>>()
 
-  constructor({ names, key, delimiter, isPadded }: Layout, { decimal }: InputOptions) {
+  constructor({ names, key, delimiter, isPadded }: Layout, { decimal, skip = [] }: InputOptions) {
     this.delimiter = delimiter
     this.isPadded = isPadded
     this.#names = names.slice(0, names.findLastIndex((name) => name !== "") + 1)
     this.#key = key
+    this.#skipped = skip
     this.#class = indexOfName(names, "class")
     this.#numbers = decimal ?? (delimiter === "," ? "plain" : "either")
   }
@@ -140,6 +143,8 @@ class Header {
     if (names.length > 1 && names.every((name, index) => name === cells[index]?.trim()))
       return { line, problem: "the row repeats the header" }
     const key = withoutFormulaMark(cells[this.#key] ?? "")
+    if (TOTAL.test(key))
+      return { line, problem: `the row looks like a total. If ${quoted(key)} is a key, use JSON Lines` }
     if (key !== key.trim())
       return {
         line,
@@ -171,7 +176,8 @@ class Header {
       const { name, type } = splitTypedName(title)
       const field = declared.names[indexOfName(known, name)]
       const isOwn = index === this.#key || index === this.#class
-      if (title === "" || (isOwn && (field === undefined || foldedOf(title) === "key"))) return []
+      if (title === "" || indexOfName(this.#skipped, title) >= 0) return []
+      if (isOwn && (field === undefined || foldedOf(title) === "key")) return []
       return {
         index,
         name: field ?? name,

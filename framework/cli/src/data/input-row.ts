@@ -7,6 +7,8 @@ export interface InputOptions {
   /** `-` is stdin. */
   readonly file: string
   readonly keyColumn?: string | undefined
+  /** The columns or fields to leave out. */
+  readonly skip?: ReadonlyArray<string>
   readonly encoding?: string | undefined
   readonly decimal?: "point" | "comma" | undefined
 }

@@ -7,7 +7,7 @@ import {
   LINE_LENGTH_MAX,
   unreadable,
 } from "./input-row.ts"
-import { BadValue, fieldsOfJson, readingJson } from "./value.ts"
+import { BadValue, type Fields, fieldsOfJson, readingJson } from "./value.ts"
 
 /** Reads the lines of an export, and lines that hold a key beside the fields. */
 export async function* readJsonLines(texts: AsyncIterable<string>, options: InputOptions): InputChunks {
@@ -45,7 +45,7 @@ export async function* readJsonLines(texts: AsyncIterable<string>, options: Inpu
 
 const ENVELOPE: ReadonlySet<string> = new Set(["class", "key", "version", "state", "unchecked"])
 
-function rowOf(json: Json, line: number, { keyColumn = "key" }: InputOptions): InputRow {
+function rowOf(json: Json, line: number, { keyColumn = "key", skip = [] }: InputOptions): InputRow {
   if (!isJsonObject(json)) throw new BadValue("the line is not a JSON object")
   const { class: type, version, state, unchecked, [keyColumn]: given } = json
   if (typeof given !== "string" && !(typeof given === "number" && Number.isSafeInteger(given)))
@@ -55,7 +55,7 @@ function rowOf(json: Json, line: number, { keyColumn = "key" }: InputOptions): I
   const key = String(given)
   if (!isJsonObject(state) || !Object.keys(json).every((name) => ENVELOPE.has(name))) {
     const fieldsFor: InputRow["fieldsFor"] = ({ names }) => {
-      const fields = fieldsOfJson(json)
+      const fields = fieldsOf(json, skip)
       for (const name of ["class", keyColumn]) if (!names.includes(name)) Reflect.deleteProperty(fields, name)
       return fields
     }
@@ -64,5 +64,11 @@ function rowOf(json: Json, line: number, { keyColumn = "key" }: InputOptions): I
   if (type !== undefined && typeof type !== "string") throw new BadValue('"class" must be a string')
   if (version !== undefined && !(typeof version === "number" && Number.isSafeInteger(version) && version > 0))
     throw new BadValue('"version" must be a positive integer')
-  return { line, key, type, version, unchecked: unchecked === true, fieldsFor: () => fieldsOfJson(state) }
+  return { line, key, type, version, unchecked: unchecked === true, fieldsFor: () => fieldsOf(state, skip) }
+}
+
+function fieldsOf(json: { readonly [name: string]: Json }, skip: ReadonlyArray<string>): Fields {
+  const fields = fieldsOfJson(json)
+  for (const name of skip) Reflect.deleteProperty(fields, name)
+  return fields
 }

@@ -129,7 +129,7 @@ export class RowCheck {
     return new Failure(
       "refused",
       `${inputNameOf(this.#options)} has ${formatCountOf(this.#badLines, "problem")} in ${formatCountOf(rows, "row")}. Nothing was changed.`,
-      "correct these lines, then run the same command again",
+      "correct these lines, or leave out a column with --skip; then run the command again",
     )
   }
 }

@@ -124,7 +124,8 @@ function plainNumberOf(given: string, style: NumberStyle): string | undefined {
 
 /** A time without a zone is in UTC, so that the result does not depend on the machine. */
 function dateOf(text: string, name: string): unknown {
-  const [, day, time = "00:00", seconds = ":00", hours = "+00", minutes = "00"] = DATE.exec(text) ?? []
+  const [, day, time = "00:00", seconds = ":00", hours = "+00", minutes = "00"] =
+    DATE.exec(text.replaceAll("/", "-")) ?? []
   try {
     return fromJson({ $date: `${day}T${time}${seconds}${hours}:${minutes}` })
   } catch {

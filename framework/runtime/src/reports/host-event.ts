@@ -2,6 +2,7 @@ import type { ActorLogLine } from "@lockstep/actor"
 import type { Partition } from "@lockstep/core"
 import type { HaltReport, OverwrittenValue, ReplicaEvent, ReplicaRole } from "@lockstep/replication"
 import { type PrimaryReplicaEvent, type TermStartedEvent, withDeprecatedNames } from "./deprecated-names.ts"
+import { hideSecrets } from "./secrets.ts"
 
 /** An operational event from a running replica, delivered to the `onEvent` option of `host()`. */
 export type HostEvent = GroupEvent & {
@@ -327,8 +328,8 @@ const CAUSES_MAX = 5
  */
 export function formatError(error: unknown, causes = CAUSES_MAX): string {
   try {
-    if (!(error instanceof Error)) return String(error)
-    const text = String(error.stack ?? error.message)
+    if (!(error instanceof Error)) return hideSecrets(String(error))
+    const text = hideSecrets(String(error.stack ?? error.message))
     return error.cause === undefined || causes === 0
       ? text
       : `${text}\n[cause]: ${formatError(error.cause, causes - 1)}`
