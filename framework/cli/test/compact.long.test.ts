@@ -138,9 +138,9 @@ describe("lockstep compact, in a signed project with a group of each mode", { ti
 
   it("erases the state from which a group was restored from the servers", async () => {
     await bank.succeed("restore", "all.backup", "--group", "sites", "--replace")
-    await bank.succeed("apply")
     const servers = () => unitsWith("SECRET").filter((unit) => unit?.startsWith("server"))
     expect(servers()).not.toEqual([])
+    await bank.succeed("apply") // purges the seeds, which stay in the Raft logs for minutes
     // The replicas keep the files of the replaced log, and say so.
     expect((await bank.project.run("compact", "--group", "sites")).stdout).not.toContain("server")
     expect(servers()).toEqual([])
