@@ -9,6 +9,8 @@ export interface BankCode {
   readonly note?: string
   /** Each deposit is booked this many times. Default: 1. */
   readonly factor?: number
+  /** The cents that `charge` takes. Default: 1. */
+  readonly fee?: number
 }
 
 /** A user's project with two classes of different modes, and Lockstep installed from its tarball. */
@@ -57,18 +59,23 @@ export class Bank {
     this.write("keys/MAIL_TOKEN.secret", "first-mail-token\n")
   }
 
-  writeCode({ note = "first", factor = 1 }: BankCode): void {
+  writeCode({ note = "first", factor = 1, fee = 1 }: BankCode): void {
     const members = `{
-  cents = 0
+  balance = 0
 
   @Command()
   deposit(cents: number): number {
-    return (this.cents += ${factor} * cents)
+    return (this.balance += ${factor} * cents)
+  }
+
+  @Command()
+  charge(): void {
+    this.balance -= ${fee}
   }
 
   @Query()
-  balance(): number {
-    return this.cents
+  read(): number {
+    return this.balance
   }
 
   @Query()

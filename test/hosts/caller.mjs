@@ -9,7 +9,7 @@ const client = await connect(JSON.parse(process.argv[2] ?? ""))
 const accounts = actors.flatMap((actorClass) =>
   ["ada", "bob"].map((key) => ({ actorClass, key, name: `${actorClass.name}/${key}` })),
 )
-const acknowledged = await ask("balance")
+const acknowledged = await ask("read")
 let period = newPeriod()
 const wrong = []
 const stopping = new AbortController()
@@ -24,6 +24,7 @@ const replies = {
       accounts.filter(({ name }) => name.startsWith("Till")),
     ),
   mail: () => client.actor(actors[1], "ada").mail(),
+  charge: (keys) => Promise.all(keys.map((key) => client.actor(actors[0], key).charge())),
   period() {
     const ended = period
     period = newPeriod()
@@ -32,11 +33,11 @@ const replies = {
   async stop() {
     stopping.abort()
     await loops
-    return { acknowledged, balances: await ask("balance"), wrong }
+    return { acknowledged, balances: await ask("read"), wrong }
   },
 }
-process.on("message", (request) => {
-  void Promise.resolve(replies[request]()).then((reply) => process.send?.(reply))
+process.on("message", ([request, argument]) => {
+  void Promise.resolve(replies[request](argument)).then((reply) => process.send?.(reply))
 })
 process.on("disconnect", () => process.exit())
 process.send?.(acknowledged)

@@ -19,7 +19,7 @@ const filesOn = (host: Host): string => host.run(`ls /opt/bank/deploy/${host.nam
 
 /** Polls until a query with `token` gets `status`. */
 function expectStatus(token: string, status: number, port = 8443) {
-  const url = `https://a.example:${port}/actors/Till/t/balance`
+  const url = `https://a.example:${port}/actors/Till/t/read`
   const curl = `curl -so /dev/null -w '%{http_code}' --cacert keys/gateway-ca.pem -H 'Authorization: Bearer ${token}' ${url}`
   return expect
     .poll(async () => (await lab.try(folder, curl)).output, { timeout: 60_000, interval: 1000 })

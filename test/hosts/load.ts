@@ -51,6 +51,11 @@ export class Load implements Disposable {
     return this.#request("mail")
   }
 
+  /** Takes the fee from each of these accounts. */
+  async charge(keys: ReadonlyArray<string>): Promise<void> {
+    await this.#request("charge", keys)
+  }
+
   /** Waits until every account has taken ten more deposits. */
   async progress(): Promise<void> {
     const before = await this.acknowledged()
@@ -87,8 +92,8 @@ export class Load implements Disposable {
     this.#caller.kill("SIGKILL")
   }
 
-  #request<Reply>(request: string): Promise<Reply> {
-    this.#caller.send(request)
+  #request<Reply>(request: string, argument?: unknown): Promise<Reply> {
+    this.#caller.send([request, argument])
     return this.#reply()
   }
 

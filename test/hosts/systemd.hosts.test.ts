@@ -173,6 +173,31 @@ describe("a project of two groups under systemd, operated by the guides", () => 
     await waitUntilHealthy()
   })
 
+  it("repairs 100 balances that a release has corrupted, and leaves all others alone", async () => {
+    const keys = Array.from({ length: 120 }, (_, i) => `saver-${100 + i}`)
+    const savers = ["key,balance", ...keys.map((key, i) => `${key},${500 + i}`)]
+    bank.write("savers.csv", savers.join("\n"))
+    await lab.run(bank.folder, "npx lockstep import savers.csv --class Account")
+    await follow("backup", "Make a backup")
+    // Nobody calls the faulty method while the gate watches.
+    bank.writeCode({ fee: 1000 })
+    await follow("upgrade", "Upgrade to new code")
+    await load.charge(keys.slice(0, 100))
+    bank.writeCode({})
+    await lab.run(
+      bank.folder,
+      `${blocksOf("upgrade", "Upgrade to new code").join("\n")} --accept Account.charge`,
+    )
+
+    await follow("data", "Restore some actors from a backup")
+    expect(bank.read("wrong.jsonl").trim().split("\n")).toHaveLength(100)
+    const query = "select key, balance from Account where key like 'saver-%' order by key"
+    await lab.run(bank.folder, `npx lockstep sql --csv "${query}" >repaired.csv`)
+    expect(bank.read("repaired.csv").trim().split(/\r?\n/)).toEqual(savers)
+    expect((await load.period()).failures).toEqual([])
+    await waitUntilHealthy()
+  })
+
   it("makes a backup under load, loses every disk, and restores the backup", async () => {
     const before = await load.acknowledged()
     await follow("backup", "Make a backup")
