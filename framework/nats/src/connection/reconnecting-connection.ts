@@ -103,9 +103,9 @@ export class ReconnectingConnection extends ProtocolHandler {
   #isRejected = false
   #isLeaving = false
   /** Called at a reconnect if the credentials' files cannot be used, or the servers reject them. */
+  onLoginProblem: (detail: string) => void = () => undefined
   /** The NATS account of this login. The server names it only once, after its first pong. */
   account: string | undefined
-  onLoginProblem: (detail: string) => void = () => undefined
 
   /** If `other` is given, this connection avoids the server that `other` is connected to. */
   constructor(
