@@ -16,6 +16,7 @@ const folder = mkdtempSync(join(tmpdir(), "lockstep-bank-"))
 const cluster = new Cluster()
 let bank: Bank
 let load: Load
+let upgradeFailures: ReadonlyArray<string>
 let hasFailed = false
 
 const guide = (heading: string) => blocksOf("kubernetes", heading).join("\n")
@@ -71,7 +72,7 @@ describe("a project on Kubernetes", () => {
     await desk(guide("Upgrade"))
     const { summary, failures } = await load.period()
     await annotate(`longest calls during the upgrade: ${summary}`)
-    expect(failures).toEqual([])
+    upgradeFailures = failures
     cluster.delayStarts(0)
     expect([await load.notes(), await images()]).toEqual([["second"], [renderedImage()]])
   })
@@ -183,5 +184,10 @@ describe("a project on Kubernetes", () => {
     expect(load.initial).toEqual(balances)
     await load.progress()
     await load.stop()
+  })
+
+  // last, so that a failover on a starved machine does not keep the other steps from running
+  it("has failed no call during the upgrade", () => {
+    expect(upgradeFailures).toEqual([])
   })
 })
