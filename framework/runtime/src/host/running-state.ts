@@ -80,7 +80,8 @@ export class RunningState {
       target = term?.committed ?? applied
       if (this.#targets.size >= REQUESTS_MAX) this.#targets.clear()
       this.#targets.set(id, target)
-      partition.checkpoint("backup")
+      // A second checkpoint at one position would replace the first, which has another digest and may be in use.
+      if ((partition.checkpoints?.at(-1)?.seq ?? 0) < target) partition.checkpoint("backup")
     }
     const newest = partition.checkpoints?.slice(-1) ?? []
     if ((newest[0]?.seq ?? 0) < target) return undefined
