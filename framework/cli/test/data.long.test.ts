@@ -1,4 +1,5 @@
 import { readFileSync, statSync } from "node:fs"
+import { deleteStream, openConnection } from "@lockstep/nats"
 import { connectDynamic, type DynamicClient } from "lockstep/dynamic"
 import { beforeAll, describe, expect, it, vi } from "vitest"
 import { connectionOptionsOf } from "../src/keys/operator.ts"
@@ -140,6 +141,8 @@ describe("the data of a signed project with two partitions", { timeout: 120_000 
     await load(
       await bank.succeed("export", "Voting", "--keys", "wrong.csv", "--from", "bank.backup"),
       "--overwrite",
+      "--only",
+      "balance",
     )
     expect([await call("bank/Voting", "ada", "add", 0), await call("bank/Voting", "copy", "add", 0)]).toEqual(
       [7, 8],
@@ -169,22 +172,30 @@ describe("the data of a signed project with two partitions", { timeout: 120_000 
     expect(logs).toMatch(/"actor-edited".*"key":"ada","fields":\["balance"\]/)
     expect(logs).toMatch(/"actors-imported".*"type":"bank\/Voting","created":1,/)
   })
+
+  it("exports nothing if a group's log is missing", async () => {
+    const operator = connectionOptionsOf(readManifest(bank.project.path("lockstep.yaml")), "operator")
+    await using connection = await openConnection({ ...operator, name: "test" })
+    for (const partition of [0, 1]) await deleteStream(connection, `LOG_backed_${partition}`)
+    const { code, stdout, stderr } = await bank.project.run("export")
+    expect([code, stdout, stderr]).toEqual([3, "", expect.stringContaining("its log is missing")])
+  })
 })
 
-it(
-  "under lockstep dev, a query shows actors that no call has migrated yet",
-  { timeout: 120_000 },
-  async () => {
-    const files = counterFiles('stateMachine({ faults: 0, faultModel: "crash" })')
-    using project = new Project({ ...files, "counts.csv": "key,count\na,2\n=b,3" })
-    await using dev = await startDev(project)
-    expect((await project.run("import", "counts.csv", "--class", "Counter")).stderr).toContain(
-      "Using lockstep dev",
-    )
-    const next = "version: 2, migrations: { 1: ({ count }) => ({ count: 100 * count }) }"
-    project.write("actors.ts", files["actors.ts"].replace("version: 1", next))
-    await dev.waitForOutput("Reloaded")
-    const { stdout } = await project.run("sql", "--csv", "select * from Counter order by count")
-    expect(stdout).toBe("key,count\na,200\n'=b,300\n")
-  },
-)
+it("under lockstep dev, a read migrates actors only on request", { timeout: 120_000 }, async () => {
+  const files = counterFiles('stateMachine({ faults: 0, faultModel: "crash" })')
+  using project = new Project({ ...files, "counts.csv": "key,count\na,2\n=b,3" })
+  await using dev = await startDev(project)
+  expect((await project.run("import", "counts.csv", "--class", "Counter")).stderr).toContain(
+    "Using lockstep dev",
+  )
+  const next = "version: 2, migrations: { 1: ({ count }) => ({ count: 100 * count }) }"
+  project.write("actors.ts", files["actors.ts"].replace("version: 1", next))
+  await dev.waitForOutput("Reloaded")
+  expect(await project.run("export", "Counter", "a")).toMatchObject({
+    stdout: '{"class":"Counter","key":"a","version":1,"state":{"count":2}}\n',
+    stderr: expect.stringContaining("--migrate"),
+  })
+  const { stdout } = await project.run("sql", "--csv", "--migrate", "select * from Counter order by count")
+  expect(stdout).toBe("key,count\na,200\n'=b,300\n")
+})

@@ -60,9 +60,14 @@ describe("an import's input", () => {
     ["thousands separators", "key;fullName;sum\n007;Zoë €;1.234,5", { decimal: "comma" }],
     ["Windows-1252", Buffer.from(CSV.replace("€", "\u0080"), "latin1"), { encoding: "windows-1252" }],
     ["wider than the class", "key,Notes,fullName,sum\n007,x,Zoë €,1234.5", { skip: ["notes"] }],
+    ["the JSON of a query", '[\n{"key":"007","fullName":"Zoë €","sum":1234.5}\n]\n'],
     ["flat JSON", '\uFEFF\r\n{"key":"007","fullName":"Zoë €","sum":1234.5}\r\n\r\n'],
   ])("may be %s", async (_, content, options) => {
     expect(await read(content, options)).toEqual([{ key: "007", fullName: "Zoë €", sum: 1234.5 }])
+  })
+
+  it("reads an empty cell by the type of its field", async () => {
+    expect(await read("key,fullName,sum,zip:text\na,,,")).toEqual([{ key: "a", fullName: "", zip: null }])
   })
 
   it("gives cells the types of their fields", async () => {

@@ -241,7 +241,7 @@ function describeLinkChange(links: ReadonlyArray<Link>, removed: ReadonlyArray<s
     ...(kept.length > 0 ? [`link to ${kept.join(", ")}`] : []),
     ...(removed.length > 0 ? [`remove the link to ${removed.join(", ")}`] : []),
   ]
-  return parts.join("; ") || "remove any links"
+  return parts.join("; ") || "make sure that the group has no links"
 }
 
 function describeLimits(limits: MessagingLimits): string {

@@ -13,6 +13,11 @@ const withoutFlag = Flag.String("without").pipe(
   Flag.atLeast(0),
 )
 
+const migrateFlag = switchFlag(
+  "migrate",
+  "Let the replicas migrate a copy of each actor of an earlier version",
+)
+
 const uncheckedFlag = switchFlag("unchecked", "Accept fields and types that a new actor does not have")
 
 export const sqlCommand = Command.make(
@@ -26,6 +31,7 @@ export const sqlCommand = Command.make(
     json: jsonFlag("Print a JSON array"),
     csv: switchFlag("csv", "Print CSV"),
     limit: wholeNumberFlag("limit", "Print at most this many rows; 0 means all, or 1000 in a table", 0),
+    migrate: migrateFlag,
     without: withoutFlag,
     ...projectFlags,
   },
@@ -54,6 +60,7 @@ export const exportCommand = Command.make(
       "out",
       "Write to this new file, which is a SQLite database if its name ends in .sqlite or .db (default: stdout)",
     ).pipe(Flag.withAlias("o")),
+    migrate: migrateFlag,
     without: withoutFlag,
     ...projectFlags,
   },
@@ -75,6 +82,7 @@ export const importCommand = Command.make(
       Flag.withDescription("Leave out this column or field (repeatable)"),
       Flag.atLeast(0),
     ),
+    only: Flag.String("only").pipe(Flag.withDescription("Set only this field (repeatable)"), Flag.atLeast(0)),
     encoding: optionalFlag(
       "encoding",
       "The file's encoding, such as windows-1252 (default: UTF-8 or UTF-16)",

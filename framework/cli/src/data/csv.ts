@@ -143,13 +143,6 @@ class Header {
     if (names.length > 1 && names.every((name, index) => name === cells[index]?.trim()))
       return { line, problem: "the row repeats the header" }
     const key = withoutFormulaMark(cells[this.#key] ?? "")
-    if (TOTAL.test(key))
-      return { line, problem: `the row looks like a total. If ${quoted(key)} is a key, use JSON Lines` }
-    if (key !== key.trim())
-      return {
-        line,
-        problem: `the key ${quoted(key)} has spaces around it. If they are meant, use JSON Lines`,
-      }
     return {
       line,
       key,
@@ -158,13 +151,19 @@ class Header {
     }
   }
 
-  /** An empty cell is the empty string in a text field. Any other field keeps its value. */
+  /** An empty cell is the empty string in a text field. It is null in a field without a type, and left out of any other. */
   #fieldsOf(cells: ReadonlyArray<string>, declared: ClassFields): Fields {
+    const key = cells[this.#key] ?? ""
+    if (TOTAL.test(key))
+      throw new BadValue(`the row looks like a total. If ${quoted(key)} is a key, use JSON Lines`)
+    if (key !== key.trim())
+      throw new BadValue(`the key ${quoted(key)} has spaces around it. If they are meant, use JSON Lines`)
     const columns = this.#columns.get(declared) ?? this.#columnsFor(declared)
     const entries: Array<[string, unknown]> = []
     for (const column of columns) {
       const text = withoutFormulaMark(cells[column.index] ?? "")
-      if (column.type === "string" || text.trim() !== "")
+      if (text === "" && declared.typeOf(column.name) === undefined) entries.push([column.name, null])
+      else if (column.type === "string" || text.trim() !== "")
         entries.push([column.name, valueOfText(text, column, this.#numbers)])
     }
     return Object.fromEntries(entries)

@@ -59,7 +59,8 @@ export async function editActor(options: EditOptions): Promise<void> {
       const problem = cause instanceof BadValue ? cause.message : cause.detail
       throw new Failure("usage", printable(`${problem}. Nothing was changed.`), "lockstep edit --help")
     }
-    if (cause instanceof ActorError) throw refusal(cause.message, "import the whole actor with --overwrite")
+    if (cause instanceof ActorError)
+      throw refusal(String(cause.data), "import the whole actor with --overwrite")
     if (!(cause instanceof LockstepError)) throw cause
     throw new Failure(
       cause.tookEffect === "no" ? "refused" : "failed",
@@ -122,7 +123,9 @@ function withAssignments(
 ): Fields {
   const values = assignments.map(({ name, type, text }) => {
     const isKnown = declared.names.includes(name) || Object.hasOwn(fields, name)
-    const own = isKnown ? (declared.typeOf(name) ?? typeOf(fields[name])) : "string"
+    const own = isKnown
+      ? (declared.typeOf(name) ?? (text === "null" ? "JSON" : typeOf(fields[name])))
+      : "string"
     return [name, valueOfText(text, { name, type: type ?? own }, "plain")]
   })
   return { ...fields, ...Object.fromEntries(values) }

@@ -32,6 +32,7 @@ export async function exportActors(options: ExportOptions): Promise<void> {
     )
   if (out !== "-" && existsSync(out))
     throw new Failure("refused", `${out} exists. Nothing was written.`, "name a new file, or delete that one")
+  const isSqlite = /\.(sqlite3?|db)$/i.test(out)
   const keys = await keysOf(options)
   await using snapshot = await Snapshot.open(options)
   const known = type === undefined ? undefined : findClassName(snapshot.classNames, type)
@@ -39,7 +40,7 @@ export async function exportActors(options: ExportOptions): Promise<void> {
   const missing = new Set(keys)
   let count = 0
   async function* chunks(): AsyncGenerator<ReadonlyArray<SnapshotActor>> {
-    for await (const chunk of snapshot.read({ classes, keys })) {
+    for await (const chunk of snapshot.read({ classes, keys, isForImport: !isSqlite })) {
       count += chunk.length
       if (keys !== undefined) for (const { key } of chunk) missing.delete(key)
       yield chunk
@@ -57,7 +58,7 @@ export async function exportActors(options: ExportOptions): Promise<void> {
   if (out === "-") await writeLines(writeOutput)
   else
     await writeWholeFile(out, async (handle, path) => {
-      if (!/\.(sqlite3?|db)$/i.test(out)) return await writeLines((text) => handle.writeFile(text))
+      if (!isSqlite) return await writeLines((text) => handle.writeFile(text))
       using database = openSqlite(path)
       database.exec("PRAGMA journal_mode = MEMORY")
       return await writeTables(database, snapshot, chunks(), classes)

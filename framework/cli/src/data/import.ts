@@ -1,8 +1,9 @@
+import { once } from "node:events"
 import type { WriteResult } from "@lockstep/actor"
 import { ActorError, Forbidden, InvalidArgument, LockstepError } from "@lockstep/core"
 import { errorMessageOf, Failure, formatCount, formatCountOf } from "@lockstep/operator/text"
 import { announceTarget } from "../deployment/address.ts"
-import { print, printStderr } from "../subcommand.ts"
+import { print, printStderr, shutdownSignal } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { type LiveClass, LiveProject, type ProjectFlags } from "./live-project.ts"
 import { RowProgress } from "./progress.ts"
@@ -76,13 +77,17 @@ class RowWriter {
       }
     }
     try {
-      await Promise.all(Array.from({ length: CHUNKS_IN_FLIGHT }, work))
+      const interruption = once(shutdownSignal(), "abort").then(() =>
+        Promise.reject(new Error("it was interrupted.")),
+      )
+      await Promise.race([Promise.all(Array.from({ length: CHUNKS_IN_FLIGHT }, work)), interruption])
     } catch (cause) {
       if (cause instanceof Forbidden && this.#progress.count === 0)
         throw new Failure("refused", cause.message, "see docs/operating/security.md")
+      const [problem = ""] = errorMessageOf(cause).split(/(?<=\.) (?=[A-Z])/) // the rest advises programs
       throw new Failure(
         "unfinished",
-        `the import stopped after ${formatCountOf(this.#progress.count, "row")}, and may have written more. The cause: ${printable(errorMessageOf(cause))}`,
+        `the import stopped after ${formatCountOf(this.#progress.count, "row")}, and may have written more. The cause: ${printable(problem)}`,
         "check lockstep status, then run the same command again",
       )
     }
@@ -98,7 +103,7 @@ class RowWriter {
     } catch (cause) {
       if (!(cause instanceof InvalidArgument || cause instanceof ActorError)) throw cause
       this.counts.refused++
-      problem = `was refused: ${cause instanceof InvalidArgument ? cause.detail : cause.message}`
+      problem = `was refused: ${cause instanceof InvalidArgument ? cause.detail : String(cause.data)}`
     }
     if (this.#linesShown++ < LINES_SHOWN_MAX)
       printStderr(printable(`Line ${line}: ${target.fields.name} ${quoted(key)} ${problem}.`))

@@ -15,7 +15,8 @@ export async function* readRows(options: InputOptions): InputChunks {
   const first = head.trimStart()[0]
   if (first === undefined)
     throw unreadable(options, "is empty", "check the command or the program that wrote it")
-  if (first === "[" || /^\s*\{\s*\n/.test(head))
+  const isListed = /^\[\r?\n\{.*\S/.test(head) // as lockstep sql --json prints its rows
+  if ((first === "[" && !isListed) || /^\s*\{\s*\n/.test(head))
     throw unreadable(
       options,
       "is JSON, but not with one actor on each line",
@@ -25,7 +26,9 @@ export async function* readRows(options: InputOptions): InputChunks {
     yield start
     yield* rest
   }
-  yield* first === "{" ? readJsonLines(from(head), options) : readCsv(head, from, options)
+  yield* first === "{" || isListed
+    ? readJsonLines(from(head), { ...options, isListed })
+    : readCsv(head, from, options)
 }
 
 /** The first chunk has at least `HEAD_BYTES`, unless it is the only one. */

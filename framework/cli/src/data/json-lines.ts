@@ -9,13 +9,17 @@ import {
 } from "./input-row.ts"
 import { BadValue, type Fields, fieldsOfJson, readingJson } from "./value.ts"
 
-/** Reads the lines of an export, and lines that hold a key beside the fields. */
-export async function* readJsonLines(texts: AsyncIterable<string>, options: InputOptions): InputChunks {
+/** Reads the lines of an export, and lines that hold a key beside the fields. `isListed` lines form an array. */
+export async function* readJsonLines(
+  texts: AsyncIterable<string>,
+  options: InputOptions & { readonly isListed: boolean },
+): InputChunks {
   let [rest, line] = ["", 0]
   const rowsOf = (lines: ReadonlyArray<string>): ReadonlyArray<InputRow | BadLine> => {
     const rows: Array<InputRow | BadLine> = []
     for (const whole of lines) {
-      const text = whole.trim() // also of the byte order marks of concatenated files
+      const trimmed = whole.trim() // also of the byte order marks of concatenated files
+      const text = options.isListed ? trimmed.replace(/^[[\]]$|,$/, "") : trimmed
       line++
       try {
         if (text !== "")

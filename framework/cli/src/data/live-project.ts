@@ -1,13 +1,17 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { GroupName, Overloaded } from "@lockstep/core"
+import { GroupName, NoQuorum, OutcomeUnknown, Overloaded } from "@lockstep/core"
 import { type Connection, describeGroup, openConnection } from "@lockstep/nats"
 import { requestReplicaReports } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
-import { OperatorClient, replicaSupports } from "@lockstep/runtime"
+import { OperatorClient, replicaSupports, retry } from "@lockstep/runtime"
 import type { Api, ApiClass } from "@lockstep/runtime/dynamic"
 import { type Address, type AddressFlags, resolveAddress } from "../deployment/address.ts"
 import { mostCommonOf } from "../deployment/replica-selection.ts"
 import { withProject } from "../deployment/running-project.ts"
+import { recordedGroupsOf } from "../deployment/missing-group.ts"
+import { inspectSurvivors } from "../deployment/survivors.ts"
+import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
+import { printStderr } from "../subcommand.ts"
 import { ClassFields, findClassName } from "./class-fields.ts"
 
 export interface ProjectFlags extends AddressFlags {
@@ -18,12 +22,13 @@ export interface ProjectFlags extends AddressFlags {
 /** A class whose replicas take the operator's calls. */
 export interface LiveClass {
   readonly fields: ClassFields
-  /** Sends an encoded `OperatorCall`, and waits while the group is overloaded. */
+  /** Sends an encoded `OperatorCall`, and waits while the group is overloaded or fails over. */
   send(key: string, call: Uint8Array): Promise<unknown>
 }
 
 /** The time that a healthy but busy replica may take to answer. */
 const ANSWER_TIMEOUT_MS = 4000
+const LOST = "its log is missing from the servers"
 
 /** The operator's access to the actors of a running project. It needs none of the classes' code. */
 export class LiveProject implements AsyncDisposable {
@@ -42,8 +47,17 @@ export class LiveProject implements AsyncDisposable {
     const options = { ...address.options, name: "lockstep-operator" }
     const connection = await openConnection(options, (_, subject) => void forbidden.add(subject))
     const holder = connection.key?.issued?.holder ?? "operator"
-    if (holder === "operator")
-      return new LiveProject({ address, api, connection, timeoutMs: 1000 * flags.timeout }, forbidden)
+    if (holder === "operator") {
+      const lost = address.manifest ? await findLostGroups(connection, address.manifest, api) : []
+      const groups = [
+        ...api.groups,
+        ...lost.map((name) => ({ name, partitions: 0, replicas: [], problem: LOST })),
+      ]
+      return new LiveProject(
+        { address, api: { ...api, groups }, connection, timeoutMs: 1000 * flags.timeout },
+        forbidden,
+      )
+    }
     await connection.close()
     throw new Failure("refused", `this is the key of ${holder}. Nothing was sent.`, "use the operator's key")
   }
@@ -73,7 +87,10 @@ export class LiveProject implements AsyncDisposable {
   checkDescribed(): void {
     const silent = this.api.groups.find(({ problem }) => problem !== undefined)
     if (silent !== undefined)
-      throw refusal(`the classes of group ${silent.name} are unknown: ${silent.problem}`, "lockstep status")
+      throw refusal(
+        `the classes of group ${silent.name} are unknown: ${silent.problem}`,
+        "check lockstep doctor, or name a class of another group",
+      )
   }
 
   /** Rejects with a `Failure` if the class's group cannot take the operator's calls. */
@@ -127,16 +144,40 @@ export class LiveProject implements AsyncDisposable {
           "bring those replicas back, or remove them from the group",
         )
     }
-    return { fields, send: (key, call) => sendPatiently(() => client.send(key, call), timeoutMs) }
+    return {
+      fields,
+      send: (key, call) => sendPatiently(() => client.send(key, call), performance.now() + timeoutMs),
+    }
   }
 }
 
-function sendPatiently(send: () => Promise<unknown>, timeoutMs: number, untilMs?: number): Promise<unknown> {
+/** Returns the groups that have existed, that the servers lack, and that replicas or the manifest still know. */
+async function findLostGroups(
+  connection: Connection,
+  manifest: Manifest,
+  api: Api,
+): Promise<ReadonlyArray<string>> {
+  const missing = recordedGroupsOf(manifest).filter((group) => !api.groups.some(({ name }) => name === group))
+  const lost: Array<string> = []
+  for (const group of missing) {
+    const isNamed = groupNamesOf(manifest).includes(group)
+    if (
+      isNamed ||
+      (await inspectSurvivors(connection, manifestOfGroup(manifest, group), ANSWER_TIMEOUT_MS)).size > 0
+    )
+      lost.push(group)
+    else printStderr(`Warning: neither the servers nor the replicas have group ${group}, which has existed.`)
+  }
+  return lost
+}
+
+/** A call whose outcome is unknown is resumed under its own number, so it takes effect once. */
+function sendPatiently(send: () => Promise<unknown>, untilMs: number): Promise<unknown> {
   return send().catch(async (cause: unknown) => {
-    const endMs = untilMs ?? performance.now() + timeoutMs
-    if (!(cause instanceof Overloaded) || performance.now() >= endMs) throw cause
+    const isUndecided = cause instanceof OutcomeUnknown || cause instanceof NoQuorum
+    if (!(isUndecided || cause instanceof Overloaded) || performance.now() >= untilMs) throw cause
     await sleep(500)
-    return sendPatiently(send, timeoutMs, endMs)
+    return sendPatiently(isUndecided ? () => retry(cause) : send, untilMs)
   })
 }
 

@@ -1,5 +1,5 @@
 import { checkActorKey, OPERATOR_STATE_BYTES_MAX, type OperatorCall } from "@lockstep/actor"
-import { encode, encodeState, InvalidArgument, Unsupported } from "@lockstep/core"
+import { ActorError, encode, encodeState, InvalidArgument, Unsupported } from "@lockstep/core"
 import { Failure, formatBytes, formatCount, formatCountOf } from "@lockstep/operator/text"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
@@ -9,10 +9,11 @@ import { inputNameOf, type InputOptions, type InputRow, unreadable } from "./inp
 import type { LiveClass, LiveProject } from "./live-project.ts"
 import { RowProgress } from "./progress.ts"
 import type { Spool, SpooledRow } from "./spool.ts"
-import { BadValue } from "./value.ts"
+import { BadValue, type Fields, quoted } from "./value.ts"
 
 export interface CheckOptions extends InputOptions {
   readonly type: string | undefined
+  readonly only: ReadonlyArray<string>
   readonly overwrite: boolean
   readonly ignoreVersion: boolean
   readonly unchecked: boolean
@@ -29,6 +30,7 @@ export class RowCheck {
   readonly #targetsByName = new Map<string, LiveClass>()
   /** The first line with each problem, and the number of further ones. */
   readonly #problems = new Map<string, { readonly line: number; more: number }>()
+  readonly #ignoredVersions = new Map<LiveClass, number>()
   #badLines = 0
   #exportedClass: string | undefined
 
@@ -76,12 +78,20 @@ export class RowCheck {
     const [{ line, key }, declared, options] = [row, target.fields, this.#options]
     checkActorKey(declared.name, key)
     this.#checkOneSource(row, target)
-    const version = declared.merges || options.ignoreVersion ? 0 : (row.version ?? 0)
+    let version = declared.merges || options.ignoreVersion ? 0 : (row.version ?? 0)
+    if (version === 0) this.#checkOneVersion(row, target)
     if (version > declared.version)
       throw new BadValue(
         `the row has version ${version}, but ${declared.name} has only ${declared.version}. If the fields fit, pass --ignore-version`,
       )
-    const fields = row.fieldsFor(declared)
+    let fields = row.fieldsFor(declared)
+    if (options.only.length > 0) {
+      if (version > 0 && version < declared.version)
+        throw new BadValue(
+          `the row has version ${version}, and --only runs no migration. If the fields fit, pass --ignore-version`,
+        )
+      ;[fields, version] = [selectFields(fields, options.only), 0]
+    }
     const isUnchecked =
       options.unchecked || row.unchecked === true || (version > 0 && version < declared.version)
     if (!isUnchecked) declared.conform(fields, version === 0 ? "some" : "whole")
@@ -109,9 +119,21 @@ export class RowCheck {
     throw unreadable(this.#options, problem, "export only one class, or leave out --class")
   }
 
+  /** Rows that no migration will see must at least agree with each other. */
+  #checkOneVersion({ version }: InputRow, target: LiveClass): void {
+    if (version === undefined) return
+    const first = this.#ignoredVersions.get(target) ?? version
+    this.#ignoredVersions.set(target, first)
+    if (first !== version)
+      throw new BadValue(
+        `the row has version ${version}, but others have ${first}. Export them with --migrate`,
+      )
+  }
+
   /** Notes an error that is the line's fault, and throws any other. */
   #reject(line: number, cause: unknown): void {
     if (cause instanceof InvalidArgument) this.#note(line, cause.detail)
+    else if (cause instanceof ActorError) this.#note(line, String(cause.data))
     else if (cause instanceof BadValue || cause instanceof Unsupported) this.#note(line, cause.message)
     else throw cause
   }
@@ -132,4 +154,10 @@ export class RowCheck {
       "correct these lines, or leave out a column with --skip; then run the command again",
     )
   }
+}
+
+function selectFields(fields: Fields, names: ReadonlyArray<string>): Fields {
+  const missing = names.find((name) => !Object.hasOwn(fields, name))
+  if (missing !== undefined) throw new BadValue(`the row has no field ${quoted(missing)}`)
+  return Object.fromEntries(names.map((name) => [name, fields[name]]))
 }

@@ -2,6 +2,7 @@ import {
   ACTOR_ROW_PREFIX,
   isDeletedRow,
   isTombstone,
+  OPERATOR_STATE_BYTES_MAX,
   type OperatorCall,
   OUTBOX_CLASS,
   parseActorRowId,
@@ -23,6 +24,7 @@ import { type Fields, quoted } from "./value.ts"
 
 export interface SnapshotFlags extends ProjectFlags {
   readonly from: string | undefined
+  readonly migrate: boolean
   readonly without: ReadonlyArray<string>
 }
 
@@ -38,6 +40,7 @@ export interface SnapshotActor {
 export interface Selection {
   readonly classes?: ReadonlyArray<string> | undefined
   readonly keys?: ReadonlySet<string> | undefined
+  readonly isForImport?: boolean
 }
 
 const CHUNK_ACTORS = 1000
@@ -52,6 +55,7 @@ export class Snapshot implements AsyncDisposable {
   readonly #without: ReadonlyArray<string>
   /** The number of actors that each warning concerns, and the key of the first. */
   readonly #warnings = new Map<string, { count: number; readonly key: string }>()
+  readonly #advice: string
   #migrator: LiveProject | undefined
 
   static async open(flags: SnapshotFlags): Promise<Snapshot> {
@@ -59,6 +63,8 @@ export class Snapshot implements AsyncDisposable {
       const project = await LiveProject.open(flags)
       return new Snapshot(project, project.classNames, flags)
     }
+    if (flags.migrate)
+      throw new Failure("usage", "--migrate needs running replicas.", "leave it out; an import migrates too")
     const { groups } = await verifyArchive(flags.from)
     return new Snapshot(
       flags.from,
@@ -69,14 +75,15 @@ export class Snapshot implements AsyncDisposable {
 
   private constructor(source: LiveProject | string, classNames: ReadonlyArray<string>, flags: SnapshotFlags) {
     this.#source = source
-    this.#migrator = source instanceof LiveProject ? source : undefined
+    this.#migrator = flags.migrate && source instanceof LiveProject ? source : undefined
+    this.#advice = !flags.migrate && source instanceof LiveProject ? " (see --migrate)" : ""
     this.#without = flags.without
     this.classNames = classNames
   }
 
   /** Yields the actors in chunks of bounded size, in no order. Prints its progress and its warnings. */
   async *read(selection: Selection): AsyncGenerator<ReadonlyArray<SnapshotActor>> {
-    const progress = new RowProgress((count) => `Read ${count} actors so far`)
+    const progress = new RowProgress((count) => `Actors read so far: ${count}`)
     let [mode, chunk, size]: [string, Array<SnapshotActor>, number] = ["", [], 0]
     for await (const record of this.#records(selection)) {
       if (record._tag === "Group") {
@@ -91,6 +98,8 @@ export class Snapshot implements AsyncDisposable {
           continue
         const actor = this.#actorOf(name, mode, row)
         size += row.length
+        if (selection.isForImport === true && row.length > OPERATOR_STATE_BYTES_MAX)
+          this.#warn(`may be too large for an import into ${name.type}`, name.key)
         if (actor === undefined || (chunk.push(actor) < CHUNK_ACTORS && size < CHUNK_BYTES)) continue
         yield await this.#migrated(chunk)
         progress.add(chunk.length)
@@ -148,7 +157,7 @@ export class Snapshot implements AsyncDisposable {
     return undefined
   }
 
-  /** A stored actor is migrated only when a call needs it, so the replicas are asked to migrate a copy. */
+  /** A stored actor is migrated only when a call needs it. Migrating a copy runs user code on the replicas. */
   async #migrated(chunk: ReadonlyArray<SnapshotActor>): Promise<ReadonlyArray<SnapshotActor>> {
     const isOld = ({ type, version = Infinity }: SnapshotActor): boolean =>
       version < (this.classes.get(type)?.version ?? 0)
@@ -172,7 +181,7 @@ export class Snapshot implements AsyncDisposable {
         printStderr(`Warning: the replicas cannot migrate: ${errorMessageOf(cause)}`)
       }
     }
-    this.#warn(`not migrated from version ${version} of ${type}`, key)
+    this.#warn(`not migrated from version ${version} of ${type}${this.#advice}`, key)
     return actor
   }
 

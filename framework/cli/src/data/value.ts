@@ -82,7 +82,9 @@ export function valueOfText(
   const digits = plainNumberOf(text, numbers)
   if (digits === undefined) {
     const isStyled = (plainNumberOf(text, "point") ?? plainNumberOf(text, "comma")) !== undefined
-    const hint = isStyled ? ". For a file with separators, pass --decimal point or --decimal comma" : ""
+    const hint = isStyled
+      ? ". Leave out the thousands separators, or import with --decimal point or comma"
+      : ""
     return fail(name, isStyled ? "an unambiguous number" : "a number", text, hint)
   }
   const [, integer] = /^(-?\d{1,4096})(?:\.0*)?$/.exec(digits) ?? []

@@ -161,6 +161,10 @@ async function carryOut(
     connection,
     replaced.map(({ group }) => group.manifest),
   )
+  for (const { name } of replaced)
+    printStderr(
+      `Deleted the logs of group ${name}. If this command is interrupted, the group stays down until you run it again.`,
+    )
   await retire(connection, replaced, timeoutMs)
   for (const target of targets) await target.purgeUnusedSeeds()
   let [target, writer]: [RestoreTarget | undefined, ReturnType<RestoreTarget["seedWriterOf"]>] = [
