@@ -10,6 +10,8 @@ import type { Scale } from "./scale.ts"
 import { bytes, count, ratio, type Row, type Table } from "./table.ts"
 
 const OPEN = 4096
+/** With no limit, V8 lets the heap of a longer run grow, whatever the program holds. */
+const HEAP_MB = 96
 const SOURCE = `import { Command, Replicated, stateMachine } from "lockstep"
 export class Account {
   owner = ""
@@ -48,7 +50,7 @@ export async function measureData(scale: Scale): Promise<Table> {
       group:
         "deployed: signed, TLS, three copies of the log, three voters; a new one for the calls and for the import",
       calls: `one connected client, ${count(OPEN)} calls open`,
-      commands: "from the start of the process to its exit",
+      commands: `from the start of the process to its exit, with ${HEAP_MB} MB of heap`,
     },
     columns: [
       { title: "seconds", figure: "seconds", format: ratio },
@@ -94,7 +96,14 @@ const PROBE = `data:text/javascript,import fs from "node:fs";process.on("exit",(
 
 async function run(group: DeployedGroup, args: ReadonlyArray<string>) {
   const startMs = performance.now()
-  const program = ["--import", PROBE, "node_modules/lockstep/dist/cli.js", ...args]
+  const program = [
+    `--max-old-space-size=${HEAP_MB}`,
+    "--max-semi-space-size=16",
+    "--import",
+    PROBE,
+    "node_modules/lockstep/dist/cli.js",
+    ...args,
+  ]
   const { stderr } = await promisify(execFile)(process.execPath, program, { cwd: folderOf(group) })
   return {
     seconds: (performance.now() - startMs) / 1000,
