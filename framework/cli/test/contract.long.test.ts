@@ -153,7 +153,7 @@ describe("under lockstep dev", () => {
     expect(await deposit("5", "--idempotency-key", "1")).toEqual({
       code: 0,
       stdout: "{ balance: 5n }\n",
-      stderr: "",
+      stderr: expect.stringMatching(/^Using lockstep dev at \S+\n$/),
     })
     const [again, wrong, thrown] = await Promise.all([
       deposit("--args", '{"amount":{"$bigint":"5"}}', "--idempotency-key", "1", "--json"),

@@ -32,7 +32,7 @@ describe("a state-machine group", { timeout: 480_000 }, () => {
     for (const [change, why] of [
       [{ partitions: 2 }, "partitions of an existing group cannot be changed"],
       [{ log: { ...log, maxBytes: "32MiB" } }, "this setting cannot be lowered"],
-      [{ log: { ...log, servers: renamed } }, "add server n2 back to the manifest"],
+      [{ log: { ...log, servers: renamed } }, "cannot be removed without n3"],
       [
         { replicas: [...manifest.replicas, { name: "r3", host: "localhost", zone: "d" }] },
         "r3 does not respond",
