@@ -40,6 +40,8 @@ class Office {
   @Command()
   setAlarm(token: number, afterMs: number, context: ActorContext): void {
     this.alarm = token
+    // By chance alone, a cancellation is hardly ever due in the same step as the alarm.
+    if (token % 8 === 0) this.cancelSoon(afterMs, context)
     context.send(Office, context.key, { after: afterMs, name: "alarm" }).ring(token)
   }
 
