@@ -52,7 +52,7 @@ export const WORKFLOW_MUTANTS: ReadonlyArray<Mutant> = [
     file: `${WORKFLOW}effect-scheduler.ts`,
     find: 'effect.phase === "assigned" || !isCurrent(effect, this.#replica, attempt)',
     replace: "false",
-    seed: 179,
+    seed: 845,
     seedsMax: 1000,
     mode,
   },

@@ -44,7 +44,11 @@ export const callerFlag = optionalFlag(
 )
 
 export function jsonFlag(description: string): Flag.Flag<boolean> {
-  return Flag.Boolean("json").pipe(Flag.withDescription(description), Flag.withDefault(false))
+  return switchFlag("json", description)
+}
+
+export function switchFlag(name: string, description: string): Flag.Flag<boolean> {
+  return Flag.Boolean(name).pipe(Flag.withDescription(description), Flag.withDefault(false))
 }
 
 export function optionalFlag(name: string, description: string): Flag.Flag<string | undefined> {

@@ -1,7 +1,7 @@
 import { Failure } from "@lockstep/operator/text"
 import * as Effect from "effect/Effect"
-import { Argument, Command, Flag } from "effect/cli"
-import { addressFlags, dryRunFlag, optionalFlag, wholeNumberFlag } from "../flags.ts"
+import { Argument, Command } from "effect/cli"
+import { addressFlags, dryRunFlag, optionalFlag, switchFlag, wholeNumberFlag } from "../flags.ts"
 import { toCommandHandler } from "../subcommand.ts"
 import type { Target } from "./target.ts"
 
@@ -179,8 +179,4 @@ function onTarget(run: (target: Target) => Promise<void>, { isChange = false } =
     const { withTarget } = await import("./target.ts")
     await withTarget({ ...flags, isChange, timeoutMs: 1000 * flags.timeout }, run)
   })
-}
-
-function switchFlag(name: string, description: string): Flag.Flag<boolean> {
-  return Flag.Boolean(name).pipe(Flag.withDescription(description), Flag.withDefault(false))
 }

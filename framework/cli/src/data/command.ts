@@ -1,6 +1,6 @@
 import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
-import { addressFlags, dryRunFlag, jsonFlag, optionalFlag, wholeNumberFlag } from "../flags.ts"
+import { addressFlags, dryRunFlag, jsonFlag, optionalFlag, switchFlag, wholeNumberFlag } from "../flags.ts"
 import { toCommandHandler } from "../subcommand.ts"
 
 const projectFlags = {
@@ -116,7 +116,3 @@ export const editCommand = Command.make(
   },
   toCommandHandler(async (options) => (await import("./edit.ts")).editActor(options)),
 ).pipe(Command.withDescription("Change one actor's fields, unless the actor has changed since it was read."))
-
-function switchFlag(name: string, description: string): Flag.Flag<boolean> {
-  return Flag.Boolean(name).pipe(Flag.withDescription(description), Flag.withDefault(false))
-}

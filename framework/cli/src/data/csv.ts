@@ -21,7 +21,7 @@ const DIALECT = {
   relax_quotes: true,
   record_delimiter: ["\r\r\n", "\r\n", "\n", "\r"],
 }
-/** So many lines may precede the header, such as a title. */
+/** The maximum number of lines before the header, such as a title. */
 const PREAMBLE_LINES_MAX = 20
 
 /** Reads a file whose first characters are `head`. `from` yields the given text, and then the rest of the file. */

@@ -15,7 +15,7 @@ interface ImportOptions extends CheckOptions, ProjectFlags {
   readonly dryRun: boolean
 }
 
-/** Enough to keep the replicas busy. More would only delay other callers. */
+/** This number of unanswered chunks keeps the replicas busy. More would only delay other callers. */
 const CHUNKS_IN_FLIGHT = 4
 const LINES_SHOWN_MAX = 10
 

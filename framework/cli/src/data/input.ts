@@ -5,7 +5,7 @@ import { readCsv } from "./csv.ts"
 import { type InputChunks, type InputOptions, unreadable } from "./input-row.ts"
 import { readJsonLines } from "./json-lines.ts"
 
-/** The encoding and the format are recognised by so many bytes. */
+/** The number of leading bytes from which a file's encoding and format are detected. */
 const HEAD_BYTES = 64 * 1024
 
 /** Yields the rows of a JSON Lines or CSV file. Throws a `Failure` if the file as a whole is unreadable. */

@@ -12,7 +12,7 @@ export interface ClusterMember {
   readonly isOnline: boolean
 }
 
-/** How the members of the cluster differ from the manifest's servers. */
+/** The differences between the cluster's members and the manifest's servers. */
 export interface MemberDifference {
   readonly unlisted: ReadonlyArray<ClusterMember>
   /** The manifest's servers that are not members. */
@@ -22,7 +22,7 @@ export interface MemberDifference {
 }
 
 export const NO_LEADER = "the cluster of servers has no metadata leader"
-/** Longer than an election. */
+/** The time to wait for a metadata leader. It is longer than an election. */
 const LEADER_TIMEOUT_MS = 10_000
 /** A follower answers its leader's heartbeat every second. */
 const CONTACT_NS_MAX = 3e9

@@ -1,6 +1,6 @@
 import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
-import { portFlag } from "../flags.ts"
+import { portFlag, switchFlag } from "../flags.ts"
 import { toCommandHandler } from "../subcommand.ts"
 
 export const devCommand = Command.make(
@@ -49,8 +49,4 @@ export function splitInspectFlags(args: ReadonlyArray<string>): ReadonlyArray<st
     const [, flag, port] = /^(--inspect|--inspect-brk)=(?:127\.0\.0\.1:|localhost:)?(.*)$/.exec(arg) ?? []
     return flag === undefined ? arg : [flag, `--inspect-port=${port}`]
   })
-}
-
-function switchFlag(name: string, description: string): Flag.Flag<boolean> {
-  return Flag.Boolean(name).pipe(Flag.withDescription(description), Flag.withDefault(false))
 }

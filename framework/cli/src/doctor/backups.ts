@@ -6,7 +6,7 @@ import type { DoctorObservation } from "./finding.ts"
 /** The age from which a backup counts as old, if the manifest has no schedule. */
 const UNSCHEDULED_AGE_MS_MAX = 7 * 24 * 3_600_000
 
-/** When each group's last good backup began. Undefined for a group that has none. */
+/** The start time of each group's last good backup. Undefined for a group that has none. */
 export type BackupTimes = ReadonlyMap<string, number | undefined>
 
 export async function readBackupTimes(

@@ -39,7 +39,7 @@ export interface DeploymentObservations {
   readonly groups: ReadonlyArray<ObservedGroup>
   /** The reasons why a server or a group could not be examined. */
   readonly obstacles: ReadonlyArray<DoctorFinding>
-  /** Those of `groups` to which no class on this machine belongs. */
+  /** The names of the groups to which no class on this machine belongs. */
   readonly unlisted?: ReadonlyArray<string>
   readonly backupTimes?: BackupTimes
   readonly removedClasses?: ReadonlyArray<DoctorObservation>

@@ -1,11 +1,7 @@
 import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
-import { dryRunFlag, timeoutFlag } from "../flags.ts"
+import { dryRunFlag, switchFlag, timeoutFlag } from "../flags.ts"
 import { manifestFlag, toCommandHandler } from "../subcommand.ts"
-
-function switchFlag(name: string, description: string): Flag.Flag<boolean> {
-  return Flag.Boolean(name).pipe(Flag.withDescription(description), Flag.withDefault(false))
-}
 
 export const restoreCommand = Command.make(
   "restore",

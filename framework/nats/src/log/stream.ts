@@ -58,12 +58,12 @@ export async function readStreamState(
   }
 }
 
-/** What the leader of a log says about itself. The times are from its own clock. */
+/** The status of the NATS server that leads a log. The times are from that server's clock. */
 export interface LogLeader {
   readonly server: string
-  /** When it was elected. Identifies its term. */
+  /** The time of the leader's election, which identifies its term. */
   readonly sinceNs: bigint
-  /** When it last heard from a majority. */
+  /** The time of the leader's last contact with a majority of the log's servers. */
   readonly ledAtNs: bigint
   readonly lastSeq: number
 }

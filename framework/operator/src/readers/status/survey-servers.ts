@@ -42,7 +42,7 @@ const ServerReplySchema = z.object({
   }),
 })
 
-/** What a NATS server reports about itself. */
+/** A NATS server's report on its settings, streams and cluster. */
 export type ServerReply = z.output<typeof ServerReplySchema>
 
 /** The servers' JetStream report, which the rendered configuration makes available to the operator. */

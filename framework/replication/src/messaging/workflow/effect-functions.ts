@@ -5,7 +5,7 @@ import { continueReplay, type LiveRun, replayRun, type WorkflowCode } from "./re
 /** An effect's function, which keeps a whole replay of its run in memory. */
 export interface EffectFunction {
   readonly spec: RecordedStep["spec"] & { readonly kind: "effect" }
-  /** Short enough for other systems' idempotency keys, and free of the actor's key. */
+  /** The effect's id. It fits other systems' idempotency keys, and does not contain the actor's key. */
   readonly id: string
   /** Notes that the function has returned its result, and so no longer uses the run's variables. */
   finish(): void

@@ -246,7 +246,7 @@ function startRunSpan(name: string, attributes: Attributes, parent: Context): Ru
       const summary = summarizeError(error)
       span.setAttribute(ATTRIBUTES.errorType, error instanceof ActorError ? error.code : summary.name)
       if (ending.kind === "failed") {
-        span.recordException({ ...summary, stack: hideSecrets(formatError(error)) })
+        span.recordException({ ...summary, stack: formatError(error) })
         span.setStatus({ code: SpanStatusCode.ERROR, message: summary.message })
       }
     }
