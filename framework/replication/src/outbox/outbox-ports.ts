@@ -2,7 +2,6 @@ import type { Action } from "@lockstep/actor"
 import type { ByteReader, ByteWriter, GroupName } from "@lockstep/core"
 import type { StepAddress } from "./message.ts"
 import type { DeadLetter, Delivery } from "./inbox.ts"
-import type { Timer } from "./timers.ts"
 
 export type Failure = Pick<DeadLetter, "code" | "detail">
 
@@ -16,8 +15,8 @@ export interface ActionOrigin {
   readonly hops: number
   /** Set for the handler of a timer: the time from which the delays of its own timers count for their hops. */
   readonly scheduledMs?: number | undefined
-  /** Set for a handler that has succeeded: its message, and the local timer that has sent it. */
-  readonly cause?: { readonly delivery: Delivery; readonly timer: Timer | undefined } | undefined
+  /** Set for a handler that has succeeded: its message. */
+  readonly cause?: Delivery | undefined
 }
 
 /** How a message's handler has ended. */

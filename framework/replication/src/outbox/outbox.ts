@@ -126,6 +126,7 @@ export class TransactionalOutbox {
   readonly #features: RowTable<string, boolean>
   readonly #leases: PauseLeases
   #settings = INITIAL_SETTINGS
+  readonly #hasWorkflows: boolean
   #routes: Routes
   /** The last number that a timer or a delivery has received. */
   #counter = 0
@@ -140,6 +141,7 @@ export class TransactionalOutbox {
     const own: Link = { group, partitions, quorum, classes: [...definitions.keys()] }
     this.#options = options
     this.address = { group, partition }
+    this.#hasWorkflows = usesWorkflows(definitions)
     this.#routes = new Routes(own, [])
     this.outbound = new OutboundChannels(store, backlog, logId)
     this.inbound = new InboundChannels(store)
@@ -238,7 +240,7 @@ export class TransactionalOutbox {
    * earlier version of Lockstep does, whose replicas may be among its voters.
    */
   get supportsWorkflows(): boolean {
-    return this.#features.get("workflows") === true || usesWorkflows(this.#options.definitions)
+    return this.#features.get("workflows") === true || this.#hasWorkflows
   }
 
   /** Whether an `Inbound` entry counts. */
@@ -417,7 +419,7 @@ export class TransactionalOutbox {
         : undefined
     const scheduledMs = timer && scheduledMsOf(timer, missed)
     // A failed handler may run again, and its messages are then new ones.
-    const cause = failure === undefined ? { delivery, timer: this.timers.get(delivery.timer) } : undefined
+    const cause = failure === undefined ? delivery : undefined
     this.#finish(delivery)
     const trace = handlerTraceOf(delivery.message.trace, receivedMessageOf(delivery))
     if (actions !== undefined)
@@ -528,23 +530,18 @@ export class TransactionalOutbox {
     const failure = isLong ? terms.timers : terms.messages
     if (failure !== undefined)
       return this.buryUnsent(group, message, { token: `${EXCESS_TOKEN}${this.#counter}`, failure })
-    const cause = this.#causeOf(origin, message)
-    if (cause !== undefined) message = withStableId(message, `${cause} ${index}`)
+    if (origin.cause !== undefined && this.#needsStableId(message))
+      message = withStableId(message, `${stablePartOf(origin.cause)} ${index}`)
     if (timer === undefined) return void this.#route(group, message, 0)
     const backlogBytes = isLong ? 0 : sizeOfMessage(message)
     this.#setTimer(origin, { ...timer, backlogBytes, payload: encodeTimerPayload(group, message) })
   }
 
-  /** Returns what a message's stable id derives from. A chain of plain messages is spared the cost of such ids. */
-  #causeOf({ cause }: ActionOrigin, message: Message): string | undefined {
-    if (cause === undefined) return undefined
-    const { delivery, timer } = cause
-    const needsId =
-      delivery.message.kind === "message" ? this.#startsRun(message) : this.#mayHaveEffects(message)
-    if (!needsId || !this.rescuesRuns) return undefined
-    return timer?.firing === delivery.number
-      ? `${this.#nameOf(timer)} ${timer.dueMs}`
-      : stablePartOf(delivery)
+  /** A group in which no chain of messages can end in an outside effect is spared the cost of stable ids. */
+  #needsStableId(message: Message): boolean {
+    return (
+      (this.#hasWorkflows || this.#routes.all.length > 1 || this.#mayHaveEffects(message)) && this.rescuesRuns
+    )
   }
 
   /** A restored partition uses a timer's number again, but at another time. */
@@ -552,13 +549,12 @@ export class TransactionalOutbox {
     return `${this.address.group} ${owner} ${number} ${setMs}`
   }
 
-  #startsRun({ type, member }: Message): boolean {
-    return this.definitions.get(type)?.members.get(member)?.workflow !== undefined
-  }
-
   /** False only for a state machine's command. The classes of other groups are unknown. */
-  #mayHaveEffects(message: Message): boolean {
-    return this.definitions.get(message.type)?.mode.traits.executes !== "all" || this.#startsRun(message)
+  #mayHaveEffects({ type, member }: Message): boolean {
+    const definition = this.definitions.get(type)
+    return (
+      definition?.mode.traits.executes !== "all" || definition.members.get(member)?.workflow !== undefined
+    )
   }
 
   /** Restarts the time after which an actor expires. */
@@ -618,10 +614,9 @@ export class TransactionalOutbox {
     const missed = everyMs === 0 ? 0 : Math.floor((this.#nowMs - timer.dueMs) / everyMs)
     const { group, message: stored } = decodeTimerPayload(timer)
     const periodMs = everyMs === 0 ? 0 : timer.dueMs + missed * everyMs
-    const message =
-      this.#mayHaveEffects(stored) && this.rescuesRuns
-        ? withStableId(stored, `${stableIdOf(stored) ?? this.#nameOf(timer)} ${periodMs}`)
-        : stored
+    const message = this.#needsStableId(stored)
+      ? withStableId(stored, `${stableIdOf(stored) ?? this.#nameOf(timer)} ${periodMs}`)
+      : stored
     const firing = this.#route(group, { ...message, missed }, timer.number)
     if (firing === 0 && everyMs === 0) return this.timers.delete(timer)
     this.timers.set({ ...timer, dueMs: timer.dueMs + (missed + 1) * everyMs, firing, backlogBytes: 0 })

@@ -62,12 +62,12 @@ export function flowOf(
       return text
     }
 
-    /** Starts the body `child` by a message, directly or through this command. */
+    /** Starts the body `child` by a message, which first passes this command `hops` more times. */
     @Command()
-    launch(method: "go" | "launch", after: number, context: ActorContext): void {
+    launch(hops: number, after: number, context: ActorContext): void {
       const self = context.send(Built, context.key, after > 0 ? { after } : {})
-      if (method === "go") self.go("child", null)
-      else self.launch("go", 0)
+      if (hops === 0) self.go("child", null)
+      else self.launch(hops - 1, 0)
     }
 
     @Command()

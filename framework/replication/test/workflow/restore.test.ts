@@ -48,24 +48,41 @@ describe("work that a restored group repeats", () => {
   it("has the same effect ids in the runs that a timer or a called command starts", () => {
     const main: Body = function* (context) {
       yield* context.sleep(1000)
-      yield* near(context, "called").launch("go", 0)
+      yield* near(context, "called").launch(0, 0)
     }
     const [first, second] = [0, 1].map((otherCalls) => {
       const world = new FlowWorld({ main, child })
       world.start()
-      world.call("launch", "timer", "go", 1000)
-      world.call("launch", "handler", "launch", 1000)
-      if (otherCalls > 0) world.call("launch", "other", "go", 1e6)
+      world.call("launch", "timer", 0, 1000)
+      world.call("launch", "handler", 1, 1000)
+      if (otherCalls > 0) world.call("launch", "other", 0, 1e6)
       world.advance(2000, 500 + 200 * otherCalls)
       return idsIn(world)
     })
     expect(first).toMatchInlineSnapshot(`
       {
         "child called": "1c2db1da49fa439b25be-1",
-        "child handler": "b34293bb075afe8aa074-1",
+        "child handler": "cd10c8471a5976337796-1",
         "child timer": "5a9f665f272701ee9d39-1",
       }
     `)
+    expect(second).toEqual(first)
+  })
+
+  it("has the same effect ids in a run at the end of a chain of messages and timers", () => {
+    const main: Body = function* (context) {
+      yield* context.sleep(1000)
+      yield* near(context, "called").launch(3, 500)
+    }
+    const [first, second] = [0, 1].map((otherCalls) => {
+      const world = new FlowWorld({ main, child })
+      world.start()
+      world.call("launch", "timer", 3, 1000)
+      if (otherCalls > 0) world.call("launch", "other", 0, 1e6)
+      world.advance(4000, 500 + 200 * otherCalls)
+      return idsIn(world)
+    })
+    expect(Object.keys(first ?? {})).toEqual(["child timer", "child called"])
     expect(second).toEqual(first)
   })
 })
