@@ -113,7 +113,7 @@ describe("the data of a signed project with two partitions", { timeout: 120_000 
     expect((await client.keys("bank/Voting")).keys).not.toContain("good")
   })
 
-  it("finishes a killed import, and overwrites only if told", async () => {
+  it("finishes a killed import, also three times at once, and overwrites only if told", async () => {
     const rows = Array.from({ length: 600 }, (_, i) =>
       CLASSES.map((type) => `${type};${"k".repeat(240)}${i};2\r\n`),
     )
@@ -123,7 +123,8 @@ describe("the data of a signed project with two partitions", { timeout: 120_000 
       const hasBegun = async () => expect((await client.keys("Sites")).keys.length).toBeGreaterThan(2)
       await vi.waitFor(hasBegun, { timeout: 60_000, interval: 20 })
     }
-    expect(await bank.succeed("import", "many.csv")).toContain("unchanged")
+    for (const output of await Promise.all([1, 2, 3].map(() => bank.succeed("import", "many.csv"))))
+      expect(output).toContain("unchanged")
     const others = `class,key,balance\n${CLASSES.map((type) => `${type},${"k".repeat(240)}0,3\n`).join("")}`
     expect(await load(others)).toMatchObject({ code: 3, stdout: "5 actors: 5 not overwritten.\n" })
     expect(await load(others, "--overwrite")).toMatchObject({ code: 0, stdout: "5 actors: 5 changed.\n" })

@@ -50,6 +50,34 @@ describe("an import in a mode that merges", () => {
     expect(value(again)).toBe("unchanged")
   })
 
+  it("counts once if two imports begin at the same time, near different sites", () => {
+    const cluster = baskets()
+    cluster.network.isLost = () => true
+    const load = (near: ReplicaId) => {
+      cluster.renewClient(undefined, `_operator--${near}`)
+      cluster.client.protocol.pin?.()
+      cluster.network.partition([[CLIENT, near], cluster.names.filter((name) => name !== near)])
+      const call = cluster.call(STATE, "a", "create", encodeState({ total: 5 }), 0)
+      cluster.advance(500)
+      cluster.network.partition([])
+      cluster.advance(500)
+      return value(call)
+    }
+    expect(cluster.names.map(load)).toEqual(["created", "unchanged", "unchanged"])
+  })
+
+  it("leaves an actor to its first owner, which puts simultaneous imports in order", () => {
+    const group = new Quorums(Tallies)
+    group.renewClient(undefined, "_operator--1")
+    group.client.protocol.pin?.()
+    group.network.mute = group.of("a")[0]
+    const call = group.call(STATE, "a", "create", encodeState({ all: { x: 5 } }), 0)
+    group.advance(2000)
+    expect(group.copies).toBe(0)
+    group.network.mute = undefined
+    expect(value(group.ended(call))).toBe("created")
+  })
+
   it.each(["r0", "r1", "r2"].map(ReplicaId))(
     "counts once if only the owner %s has the first attempt",
     (owner) => {

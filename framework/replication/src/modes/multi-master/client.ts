@@ -104,6 +104,10 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     return silent
   }
 
+  pin(): void {
+    this.#selector.pin()
+  }
+
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
     this.#session.advance(input)
     switch (input._tag) {

@@ -63,6 +63,7 @@ export class ReplicaSelector {
    * another NATS server.
    */
   #localOnlyRoundsLeft = LOCAL_ONLY_ROUNDS
+  #isPinned = false
 
   constructor(roster: Roster) {
     this.#roster = roster
@@ -76,13 +77,25 @@ export class ReplicaSelector {
     return this.#roster.voters
   }
 
+  /** The voters that may be selected. */
+  get #candidates(): ReadonlyArray<ReplicaId> {
+    return this.#isPinned ? this.voters.slice(0, 1) : this.voters
+  }
+
+  /** Selects only the first voter from now on. */
+  pin(): void {
+    this.#isPinned = true
+    this.#local = undefined
+    this.deselect()
+  }
+
   /** Adopts the roster if its epoch is newer, and returns whether it did. */
   updateRoster(roster: Roster): boolean {
     if (roster.epoch <= this.#roster.epoch) return false
     this.#roster = roster
     this.#rosterNews.reset()
     this.#local = undefined
-    if (this.#selected !== undefined && !roster.voters.includes(this.#selected.replica)) this.deselect()
+    if (this.#selected !== undefined && !this.#candidates.includes(this.#selected.replica)) this.deselect()
     return true
   }
 
@@ -151,7 +164,7 @@ export class ReplicaSelector {
     if (this.#unavailable.has(replica)) return false
     const { run } = reply
     this.#unansweredRounds = 0
-    if (!this.voters.includes(replica)) return false
+    if (!this.#candidates.includes(replica)) return false
     if (reply._tag === "Here") this.#servers.set(replica, reply.server)
     const before = this.#selected
     if (this.#localOnlyRoundsLeft > 0 && !this.#isLocal(replica)) return false
@@ -180,7 +193,8 @@ export class ReplicaSelector {
 
   /** Creates the error for commands that no replica accepted before the deadline. They were not executed. */
   unreachableError(): NoQuorum {
-    const [missing, detail] = [this.voters, "No replica replied before the deadline."]
+    const missing = this.#candidates
+    const detail = `${this.#isPinned ? `${missing[0]} has not` : "No replica"} replied before the deadline.`
     return new NoQuorum({ needed: 1, testimonies: [], missing, command: undefined, seq: undefined, detail })
   }
 }
