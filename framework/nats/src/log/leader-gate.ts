@@ -13,7 +13,11 @@ const ELECTION_NS_MIN = 3_000_000_000n
  * Servers that have lost acknowledged entries can elect a leader with a shorter log. An intact follower then
  * keeps its old entries, skips the leader's entries at those positions, and stores the later ones. Its
  * consumers see no gap. So the leader must confirm the last entry before the reader goes past the history that
- * it attached with, and before it goes past a pause in which an election fits.
+ * it attached with, and before it goes past a pause in which an election fits. The entries' timestamps or the
+ * reader's own clock may show that pause.
+ *
+ * Acknowledged writes do not depend on these clocks. A reader that passes unnoticed keeps its whole history, and its
+ * hash chain never matches that of a reader of the leader's copy. The gate makes it halt instead.
  */
 export class LeaderGate {
   #leader: LogLeader | undefined
@@ -21,6 +25,7 @@ export class LeaderGate {
   #unconfirmedSeq: number
   /** Whether an entry of an earlier leader has passed that the current leader did not have. */
   #isAhead = false
+  #hasPaused = false
   #last: EntryStamp | undefined
   /** The latest time at which `#leader` is known to have led. */
   #ledAtNs: bigint
@@ -46,12 +51,19 @@ export class LeaderGate {
     return (this.#last?.seq ?? 0) >= this.#unconfirmedSeq
   }
 
+  /** Records that no entry has arrived for a while. A server from a disk snapshot may have an old clock too. */
+  notePause(): void {
+    this.#hasPaused = true
+  }
+
   /** Returns true if the reader may have the entry now. Otherwise the gate keeps it until `confirm`. */
   admit(entry: Entry): boolean {
     const { seq, timeNs } = entry
     const isNew = seq > (this.#leader?.lastSeq ?? 0)
     const followsPause =
-      isNew && this.#last !== undefined && (this.#isAhead || timeNs - this.#ledAtNs > ELECTION_NS_MIN)
+      isNew &&
+      this.#last !== undefined &&
+      (this.#isAhead || this.#hasPaused || timeNs - this.#ledAtNs > ELECTION_NS_MIN)
     if (this.#held.length > 0 || this.#isAtUnconfirmed || followsPause) {
       this.#held.push(entry)
       return false
@@ -72,6 +84,7 @@ export class LeaderGate {
   confirm(leader: LogLeader, compared: EntryStamp | undefined): ReadonlyArray<Entry> {
     this.#leader = leader
     this.#ledAtNs = leader.ledAtNs
+    this.#hasPaused = false
     if (compared === this.#last) this.#isAhead = false
     if ((compared?.seq ?? 0) >= this.#unconfirmedSeq) this.#unconfirmedSeq = Infinity
     return this.#held.splice(0)

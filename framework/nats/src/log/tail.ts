@@ -275,6 +275,7 @@ class PushTail implements LogTail {
    */
   async #checkLogEnd(attempt: number): Promise<void> {
     this.#isCheckingEnd = true
+    this.#gate?.notePause()
     this.#failoverTimer.requestSent(performance.now())
     try {
       const { lastSeq, isLed, hosts, leader } = await readStreamState(this.#connection, this.#stream)

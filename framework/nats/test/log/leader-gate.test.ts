@@ -41,6 +41,17 @@ describe("LeaderGate", () => {
     expect(gate.entryToCompare({ ...FIRST, sinceNs: ns(105) })).toMatchObject({ seq: 11 })
   })
 
+  it("holds an entry after a pause that a new leader's slow clock hides", () => {
+    const gate = new LeaderGate("n0", FIRST, 10)
+    admit(gate, [entry(10, 60), entry(11, 101)])
+    gate.notePause()
+    expect(gate.admit(entry(12, 90))).toBe(false)
+    const leader = { ...FIRST, sinceNs: ns(89), ledAtNs: ns(90), lastSeq: 12 }
+    const compared = gate.entryToCompare(leader)
+    expect(compared).toMatchObject({ seq: 11 })
+    expect(admit(gate, [...gate.confirm(leader, compared), entry(13, 91)])).toEqual([true, true])
+  })
+
   it("doubts an entry that is older than the leader, but beyond the leader's log", () => {
     const gate = new LeaderGate("n2", FIRST, 0)
     expect(admit(gate, [entry(10, 40), entry(11, 40), entry(12, 40)])).toEqual([true, true, false])
