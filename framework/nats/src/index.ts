@@ -75,6 +75,7 @@ export { append, type AppendResult, type LogAppender, openLogAppender } from "./
 export { readServerLogCopyStates, type ServerLogCopyState, streamReportRequestOf } from "./log/copies.ts"
 export { readEnvelopes } from "./log/envelopes.ts"
 export { readLogSize, readStreamInfo, readStreamState, truncateLog } from "./log/stream.ts"
+export { tryLockStream } from "./log/stream-lock.ts"
 export { updateStream } from "./log/stream-update.ts"
 export { streamName } from "./log/subjects.ts"
 export { CONSUMER_SILENCE_MS_MAX, type LogInfo, type LogTail, openLogTail } from "./log/tail.ts"

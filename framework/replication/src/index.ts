@@ -129,6 +129,7 @@ export type {
 } from "./protocol/checkpoint.ts"
 export {
   type ClassContract,
+  type ClassLocation,
   contractOf,
   decodeContract,
   encodeContract,

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from "node:util"
-import { JetStreamApiError, type StreamConfig, type StreamUpdateConfig } from "@nats-io/jetstream"
-import { PermissionViolationError } from "@nats-io/transport-node"
+import type { StreamConfig, StreamUpdateConfig } from "@nats-io/jetstream"
 import type { Connection } from "../connection/connection.ts"
+import { tryLockStream } from "./stream-lock.ts"
 import { callJetStreamWithRetries } from "./stream.ts"
 
 /**
@@ -17,45 +17,11 @@ export function updateStream(
   changeOf: (config: StreamConfig) => Partial<StreamUpdateConfig>,
 ): Promise<void> {
   return callJetStreamWithRetries(connection, `could not update stream ${stream}`, async (streams) => {
-    const inbox = connection.inbox()
-    const holding = connection.nats.subscribe(inbox, { callback: () => undefined })
-    try {
-      await lock(connection, stream, inbox)
-      await streams.update(stream, changeOf((await streams.info(stream)).config))
-      const { config } = await streams.info(stream)
-      if (!isDeepStrictEqual({ ...config, ...changeOf(config) }, config))
-        throw new Error("another command has reverted the change")
-    } finally {
-      holding.unsubscribe()
-    }
+    using lock = await tryLockStream(connection, { stream, name: "lockstep-update" })
+    if (lock === undefined) throw new Error("another command is updating the stream")
+    await streams.update(stream, changeOf((await streams.info(stream)).config))
+    const { config } = await streams.info(stream)
+    if (!isDeepStrictEqual({ ...config, ...changeOf(config) }, config))
+      throw new Error("another command has reverted the change")
   })
 }
-
-/**
- * The lock is a push consumer on the stream's leader. The server refuses to give it another inbox while the
- * current one has a subscriber. So the lock ends with its holder's subscription, also if the holder dies.
- */
-async function lock({ nats, jetStreamApi }: Connection, stream: string, inbox: string): Promise<void> {
-  const config = {
-    name: LOCK_NAME,
-    deliver_subject: inbox,
-    deliver_policy: "new",
-    ack_policy: "none",
-    headers_only: true,
-    direct: true,
-  }
-  const subject = `${jetStreamApi}.CONSUMER.CREATE.${stream}.${LOCK_NAME}`
-  const reply = await nats
-    .request(subject, JSON.stringify({ stream_name: stream, config }), { timeout: LOCK_TIMEOUT_MS })
-    .catch((cause: Error) => {
-      if (![cause, cause.cause].some((one) => one instanceof PermissionViolationError)) throw cause
-    })
-  const { error } =
-    reply?.json<{ readonly error?: ConstructorParameters<typeof JetStreamApiError>[0] }>() ?? {}
-  if (error?.err_code === CONSUMER_NAME_IN_USE) throw new Error("another command is updating the stream")
-  if (error !== undefined) throw new JetStreamApiError(error)
-}
-
-const LOCK_NAME = "lockstep-update"
-const LOCK_TIMEOUT_MS = 2000
-const CONSUMER_NAME_IN_USE = 10013

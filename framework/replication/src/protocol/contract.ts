@@ -12,6 +12,13 @@ export interface HostedClassesContract {
   readonly classes: ReadonlyArray<ClassContract>
   /** The optional features of the replica's version of Lockstep. Absent before 0.1.0. */
   readonly features?: ReadonlyArray<ReplicaFeature>
+  /** The project's classes in other groups. They tell a new client that a group's log is missing. Absent before 0.2.0. */
+  readonly elsewhere?: ReadonlyArray<ClassLocation>
+}
+
+export interface ClassLocation {
+  readonly name: string
+  readonly group: string
 }
 
 /** `"keys"`: the replica lists the keys of a class. `"reads"`: a state machine serves reads outside the log. */
@@ -110,6 +117,7 @@ function isContract(value: unknown): value is HostedClassesContract {
     format: (format) => format === 1,
     classes: arrayOf(isClass),
     features: (features) => features === undefined || arrayOf(isString)(features),
+    elsewhere: (all) => all === undefined || arrayOf(objectOf({ name: isString, group: isString }))(all),
   })(value)
 }
 

@@ -145,6 +145,15 @@ export class ReplicaContracts {
     }
   }
 
+  /** Returns the other group in which a majority of the voters locate a class. */
+  otherGroupOf(type: string, voters: ReadonlyArray<ReplicaId>): string | undefined {
+    const groups = this.#contractsOf(voters).map(
+      ({ elsewhere }) => elsewhere?.find(({ name }) => name === type)?.group,
+    )
+    const { item, count } = mostCommon(groups, Object.is)
+    return count >= majorityOf(voters) ? item : undefined
+  }
+
   #contractsOf(voters: ReadonlyArray<ReplicaId>): ReadonlyArray<HostedClassesContract> {
     return voters.flatMap((voter) => this.#stated.get(voter)?.contract ?? [])
   }

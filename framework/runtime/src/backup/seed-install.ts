@@ -1,5 +1,6 @@
 import { createHash } from "node:crypto"
 import { join } from "node:path"
+import { setImmediate } from "node:timers/promises"
 import {
   bucketDigest,
   type Digest,
@@ -48,6 +49,8 @@ import { fileStemOf } from "../storage/file-names.ts"
 
 type StartingPartition = StartingReplica & {
   readonly partition: Partition
+  /** Awaited after the download of a seed whose loading will block the thread noticeably. */
+  readonly beforeLongLoad: () => Promise<void>
 }
 
 /** What a partition must know about its seed when it starts. */
@@ -59,6 +62,8 @@ export interface SeedResult {
 }
 
 const FIRST_ENTRY_TIMEOUT_MS = 30_000
+/** Either amount loads in a few tenths of a second. */
+const SHORT_LOAD = { rowsMax: 20_000, bytesMax: 32 * 1024 ** 2 }
 
 /** Runs {@link installSeed} for one partition after another, so that none is left running after a failure. */
 export async function installSeeds(
@@ -145,6 +150,7 @@ async function download(
   const target = { replica, definitions, roster: initialRoster(group.replicas), log }
   const buckets = new Map<number, Digest>()
   let seed: SeedCheckpoint | undefined
+  let shareOfShortLoad = 0
   for await (const record of recordsOf(starting, location)) {
     if (record._tag === "Partition") seed = restoreRulesOf(mode).seed(record.header, target)
     else {
@@ -154,9 +160,12 @@ async function download(
       const digest = bucketDigest(rows)
       buckets.set(record.index, digest)
       stage({ digest, rows })
+      shareOfShortLoad += rows.size / SHORT_LOAD.rowsMax + record.bytes.length / SHORT_LOAD.bytesMax
+      await setImmediate() // the process's other groups are serving
     }
   }
   invariant(seed !== undefined, "a seed must begin with its header")
+  if (shareOfShortLoad * group.partitions > 1) await starting.beforeLongLoad()
   const empty = bucketDigest(new Map())
   const root = rootDigestOf(
     Array.from({ length: STATE_TREE_BUCKET_COUNT }, (_, index) => buckets.get(index) ?? empty),

@@ -122,6 +122,11 @@ export class ReplicaContractPoller {
     return 2 * present.filter((voter) => this.#classes.get(voter)?.has(type)).length > present.length
   }
 
+  /** See `ReplicaContracts.otherGroupOf`. */
+  otherGroupOf(type: string): string | undefined {
+    return this.stated.otherGroupOf(type, this.#voters)
+  }
+
   /** Returns the number of equal votes that a caller without the class needs: see {@link provenQuorumOf}. */
   quorumWithoutClass(type: string): number {
     const stated = this.#voters.map((voter) => this.#classes.get(voter)?.get(type))

@@ -182,9 +182,13 @@ export class GroupRouter implements ClientBackend {
     if (group !== undefined) return this.#openGroup(GroupName(group))
     const failures = await this.#searchFamily(definition)
     const family = this.#openFamily(definition)
-    const best =
-      family.find((one) => one.hosts(type)) ??
-      FITS.flatMap((fit) => family.filter((one) => fitOf(one, definition) === fit))[0]
+    const home = family.find((one) => one.hosts(type))
+    if (home !== undefined) return home
+    const missing = family
+      .flatMap(({ contracts }) => contracts.otherGroupOf(type) ?? [])
+      .find((name) => this.#listed?.includes(name) === false)
+    if (missing !== undefined) throw lookupError(definition, `the log of group ${missing} is missing`)
+    const best = FITS.flatMap((fit) => family.filter((one) => fitOf(one, definition) === fit))[0]
     if (best !== undefined) return best
     const failure = failures.find((cause) => !(cause instanceof UnknownGroup))
     if (failure instanceof LogUnavailable)

@@ -6,7 +6,12 @@ import {
   defineActors,
   sourceParametersOf,
 } from "@lockstep/actor"
-import { type ClassContract, contractOf, type MethodContract } from "@lockstep/replication"
+import {
+  type ClassContract,
+  type ClassLocation,
+  contractOf,
+  type MethodContract,
+} from "@lockstep/replication"
 import { replicationModeOf } from "../classes/hosting.ts"
 import type { ApiMethod, ApiParameter } from "./api.ts"
 import { argumentSchemaOf, resultSchemaOf, schemaOfDesignType } from "./schema/convert.ts"
@@ -23,8 +28,11 @@ export interface ClassDescription extends ClassContract {
 type MethodDetails = Pick<ApiMethod, "allow" | "parameters" | "transforms" | "result" | "workflow">
 
 /** Returns a replica's description. It is a contract with more fields, so `decodeContract` reads it. */
-export function encodeDescription(actors: ReadonlyArray<ActorClass>): Buffer {
-  return Buffer.from(JSON.stringify({ format: 1, classes: describeClasses(actors) }))
+export function encodeDescription(
+  actors: ReadonlyArray<ActorClass>,
+  elsewhere?: ReadonlyArray<ClassLocation>,
+): Buffer {
+  return Buffer.from(JSON.stringify({ format: 1, classes: describeClasses(actors), elsewhere }))
 }
 
 /** Describes classes, sorted by name. Equal code gives an equal description, so replicas can be compared. */

@@ -1,6 +1,6 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
-import { decodeContract, executorsOf } from "@lockstep/replication"
+import { type ClassLocation, decodeContract, executorsOf } from "@lockstep/replication"
 import { groupEqual, mapAnswers } from "../control/agree.ts"
 import type { ClassDescription } from "../description/description.ts"
 
@@ -20,6 +20,7 @@ export type Electorate = Pick<GroupDescriptor, "replicas" | "rosters" | "created
 export class DescriptionAgreement {
   /** For each replica, its classes as JSON text by name. */
   readonly #stated = new Map<ReplicaId, ReadonlyMap<string, string>>()
+  readonly #elsewhere = new Map<ReplicaId, ReadonlyArray<ClassLocation>>()
   /** The replicas for which the NATS server has found no subscriber. */
   readonly #absent = new Set<ReplicaId>()
   readonly #agreed = new Map<string, { readonly text: string; readonly description: ClassDescription }>()
@@ -31,13 +32,14 @@ export class DescriptionAgreement {
 
   /** Records a replica's description or contract. Returns false if the bytes are malformed. */
   state(replica: ReplicaId, bytes: Uint8Array): boolean {
-    const classes = decodeContract(bytes)?.classes
+    const { classes, elsewhere = [] } = decodeContract(bytes) ?? {}
     if (classes === undefined) return false
     try {
       this.#stated.set(replica, new Map(classes.map((one) => [one.name, JSON.stringify(one)])))
     } catch {
       return false // nested too deeply
     }
+    this.#elsewhere.set(replica, elsewhere)
     this.#absent.delete(replica)
     return true
   }
@@ -86,6 +88,13 @@ export class DescriptionAgreement {
         ? "their descriptions differ"
         : `${missing.join(", ")} ${missing.length === 1 ? "is down, or runs" : "are down, or run"} an earlier version of Lockstep`
     return `${needed} of its replicas must describe the classes${needed > 1 ? " alike" : ""}, but ${cause}`
+  }
+
+  /** Returns the other group in which enough voters locate a class. */
+  otherGroupOf(type: string, group: Electorate): string | undefined {
+    const voters = new Map(votersOf(group).map((voter) => [voter, this.#elsewhere.get(voter)]))
+    const groups = mapAnswers(voters, (classes) => classes?.find(({ name }) => name === type)?.group)
+    return tally(groups).find(({ count }) => count >= neededIn(group))?.text
   }
 
   /** Keeps the order of `voters`, which breaks ties. */

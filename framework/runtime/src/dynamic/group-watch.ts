@@ -75,6 +75,10 @@ export class GroupWatch {
     return this.classes.some(({ mode }) => running.length >= writeQuorumOf(mode))
   }
 
+  otherGroupOf(type: string): string | undefined {
+    return this.#agreement.otherGroupOf(type, this.group)
+  }
+
   /** Asks every voter, and decides once enough have replied. Await one call before the next. */
   async refresh(): Promise<void> {
     const voters = votersOf(this.group)

@@ -41,6 +41,8 @@ export class ProjectWatch {
   readonly #classes = new WeakMap<ClassDescription, ApiClass>()
   /** The groups whose logs have disappeared, with their classes as far as those were known. */
   readonly #lost = new Map<string, ReadonlyArray<string>>()
+  /** The groups that exist, but belong to another project. */
+  readonly #foreign = new Set<string>()
   #lookedUpMs = Number.NEGATIVE_INFINITY
   #lookup: Promise<void> | undefined
   #running: Promise<void> = Promise.resolve()
@@ -80,10 +82,14 @@ export class ProjectWatch {
   lostGroupOf(type: string): string | undefined {
     for (const [name, types] of this.#lost)
       if (types.includes(type) || types.length === 0 || this.#watches.size === 0) return name
-    // A group is named after the default group only if other classes have taken that one.
-    const { defaultGroup, groups } = this.#selection
-    const hasDerived = [...this.#watches.keys()].some((name) => isFoundByName(name, defaultGroup))
-    return groups === undefined && hasDerived && !this.#watches.has(defaultGroup) ? defaultGroup : undefined
+    return [...this.#watches.values()]
+      .flatMap((watch) => watch.otherGroupOf(type) ?? [])
+      .find(
+        (name) =>
+          !this.#watches.has(name) &&
+          !this.#foreign.has(name) &&
+          this.#selection.groups?.includes(name) !== false,
+      )
   }
 
   /** Asks the log and the replicas. Concurrent calls share the requests. */
@@ -147,7 +153,9 @@ export class ProjectWatch {
     const isNamed = [defaultGroup, "*"].includes(group?.createdFor?.namedUnder ?? "")
     const isOurs =
       group?.authority === undefined || group.authority === this.#connection.key?.issued?.authority
-    return isNamed && isOurs ? group : undefined
+    if (isNamed && isOurs) return group
+    if (group !== undefined) this.#foreign.add(name)
+    return undefined
   }
 
   #publish(): void {

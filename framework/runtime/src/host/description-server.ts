@@ -1,4 +1,3 @@
-import type { ActorClass } from "@lockstep/actor"
 import { type GroupName, type ReplicaId } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
 import {
@@ -9,6 +8,7 @@ import {
 } from "../control/questions.ts"
 import { serve } from "../control/serve.ts"
 import { RateLimiter } from "../timing/rate-limiter.ts"
+import type { GroupHostOptions } from "./group-plan.ts"
 
 const DESCRIPTIONS_PER_SECOND = 100
 
@@ -19,12 +19,12 @@ const DESCRIPTIONS_PER_SECOND = 100
 export function serveDescription(
   connection: Connection,
   { group, replica }: { readonly group: GroupName; readonly replica: ReplicaId },
-  actors: ReadonlyArray<ActorClass>,
+  { actors, elsewhere }: Pick<GroupHostOptions, "actors" | "elsewhere">,
 ): void {
   const rate = new RateLimiter(DESCRIPTIONS_PER_SECOND)
   let described: Promise<{ readonly bytes: Buffer; readonly digest: string }> | undefined
   const describe = async (): NonNullable<typeof described> => {
-    const bytes = (await import("../description/description.ts")).encodeDescription(actors)
+    const bytes = (await import("../description/description.ts")).encodeDescription(actors, elsewhere)
     return { bytes, digest: descriptionDigestOf(bytes) }
   }
   const answer = async ({ known }: { readonly known: string }): Promise<Uint8Array | undefined> => {

@@ -1,6 +1,7 @@
-import { DefinitionError, type Injector } from "@lockstep/actor"
+import { defineActor, DefinitionError, type Injector } from "@lockstep/actor"
 import { GroupName } from "@lockstep/core"
 import { type Connection, type GroupDescriptor, LogUnavailable, openConnection } from "@lockstep/nats"
+import type { ClassLocation } from "@lockstep/replication"
 import {
   assignReplicaGroups,
   assignStoredGroups,
@@ -12,6 +13,7 @@ import type { GroupAssignment } from "../group/class-split.ts"
 import { unlessLogUnavailable } from "../group/find-group.ts"
 import { usesLog } from "../classes/hosting.ts"
 import type { HostOptions } from "./host-options.ts"
+import type { GroupHost } from "./running-host.ts"
 
 /** The options for one of a replica's groups: `actors` and `dataDir` are that group's own. */
 export interface GroupHostOptions extends HostOptions {
@@ -19,12 +21,16 @@ export interface GroupHostOptions extends HostOptions {
   readonly defaultGroup: string
   /** The classes of all groups. */
   readonly project: HostOptions["actors"]
+  /** The classes of the other groups. */
+  readonly elsewhere: ReadonlyArray<ClassLocation>
   /** The number of groups that share the process's memory. */
   readonly groupCount: number
   /** True if the replica has seen its log gone, and so must not start from its cached descriptor. */
   readonly isCacheStale?: boolean
   /** The dependencies that all groups of the replica share. Set when the replica joins the group. */
   readonly injector?: Injector
+  /** Returns the other groups that the replica serves now. Set when the replica joins the group. */
+  readonly otherGroups?: () => ReadonlyArray<GroupHost>
 }
 
 /** The groups that a replica hosts. */
@@ -99,9 +105,13 @@ function completePlanOf(options: HostOptions, assigned: GroupAssignment): GroupP
 function groupOptionsOf(options: HostOptions, assigned: GroupAssignment): ReadonlyArray<GroupHostOptions> {
   const { dataDir, group: defaultGroup = "main" } = options
   const groups = [...assigned].filter(([group]) => options.groups?.includes(group) ?? true)
+  const locations = [...assigned].flatMap(([group, actors]) =>
+    actors.map((one) => ({ name: defineActor(one).type, group })),
+  )
   return groups.map(([group, actors]) =>
     Object.assign(
       { ...options, group, actors, project: options.actors, defaultGroup, groupCount: groups.length },
+      { elsewhere: locations.filter((one) => one.group !== group) },
       dataDir === undefined ? {} : { dataDir: groupFolderOf(dataDir, { group, defaultGroup }) },
     ),
   )

@@ -38,6 +38,7 @@ import { announceGroup, findGroupWithCacheFallback, serveGroupDescriptor } from 
 import { validatedReplicationModeOf, usesLog, classWarningsOf } from "../classes/hosting.ts"
 import { GroupDescriptorCache } from "../group/cached-group.ts"
 import { notifyListener } from "../group/listener.ts"
+import { LoadTurn } from "./load-turn.ts"
 import { LogStatusPoller } from "./log-watch.ts"
 import type { LogStatus } from "../reports/replica-report.ts"
 import { defaultActorBytesMax } from "../storage/memory-limits.ts"
@@ -149,14 +150,13 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     checkSigningKey(connection.key, group, `replica-${replica}`)
     checkMayHost(group, options)
     checkRoomForMessages(options.actors, group, connection)
-    const modeOf = (one: HostOptions["actors"][number]) => validatedReplicationModeOf(one, group)
-    const contract = contractOf(options.actors.map((one) => [defineActor(one), modeOf(one)]))
-    const hasJournal = options.actors.some((one) => modeOf(one).uses.includes("journal"))
+    const modes = options.actors.map((one) => validatedReplicationModeOf(one, group))
+    const hasJournal = modes.some(({ uses }) => uses.includes("journal"))
     const all = await completeSetup({ connection, group, replica, options, ahead }, onEvent)
-    const seeds = await installSeeds(all)
+    const turn = new LoadTurn(connection, () => options.otherGroups?.() ?? [])
+    const seeds = await installSeeds({ ...all, beforeLongLoad: () => turn.begin() })
     const disks = hasJournal && !needsLog(options) ? await openDiskMarkers(all, seeds) : []
-    serveReplicaContract(connection, { group: group.group, replica }, contract)
-    serveDescription(connection, { group: group.group, replica }, options.actors)
+    serveClasses(all)
     for (let index = 0; index < group.partitions; index++)
       hosted.push(
         hostPartition(
@@ -177,6 +177,7 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
       void drain().then(() => notifyListener(options.onEvent, { event: "retired", detail }))
     })
     serveStatusRequests(connection, running, replicaHosts)
+    void turn.end()
     return running
   } catch (cause) {
     await drain()
@@ -193,6 +194,19 @@ async function completeSetup(
   const activity = serveActivity(connection, { group, replica, actors: options.actors })
   const loaded = { ...joined, activity, ...(await loadCode(options, onEvent)) }
   return { ...loaded, history: await ClassShapeHistory.check(loaded) }
+}
+
+/** Answers callers' requests for the contract and the description of the group's classes. */
+function serveClasses({
+  connection,
+  group,
+  replica,
+  options,
+}: Pick<GroupSetup, "connection" | "group" | "replica" | "options">): void {
+  const { actors, elsewhere } = options
+  const contract = contractOf(actors.map((one) => [defineActor(one), validatedReplicationModeOf(one, group)]))
+  serveReplicaContract(connection, { group: group.group, replica }, { ...contract, elsewhere })
+  serveDescription(connection, { group: group.group, replica }, options)
 }
 
 /** Describes the code that a group's classes run, and how it is checked. */

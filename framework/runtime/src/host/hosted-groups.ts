@@ -139,6 +139,8 @@ export class HostedGroups {
     const running = await this.#operations.host({
       ...options,
       injector: this.#injector,
+      otherGroups: () =>
+        this.#draining.signal.aborted ? [] : this.#hosts.filter((one) => one.group.group !== group),
       isCacheStale: this.#retired.has(group) || this.#stored.serves(group),
       onEvent: (event) => {
         if (event.event === "retired" && options.wait !== undefined) this.#retire(group, event.detail)

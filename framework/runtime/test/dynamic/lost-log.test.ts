@@ -14,7 +14,7 @@ class Cart {
   clear(): void {}
 }
 
-it("tells callers to retry while a class's log is lost, and still refuses a wrong name", async () => {
+it("tells old and new callers to retry while a class's log is lost, and still refuses a wrong name", async () => {
   await using server = await startServer()
   const options = { servers: server.url, name: "test" }
   await using connection = await openConnection(options)
@@ -35,7 +35,12 @@ it("tells callers to retry while a class's log is lost, and still refuses a wron
     .poll(async () => (await dynamic.describe({ refresh: true })).groups, { timeout: 20_000 })
     .toHaveLength(1)
 
-  await expect(dynamic.call("Cart", "a", "clear")).rejects.toThrow(Overloaded)
-  await expect(typed.actor(Cart, "a").clear()).rejects.toThrow(/log of group main-primary-backup is missing/)
-  await expect(dynamic.classOf("Card")).rejects.toThrow(UnknownTarget)
+  for (const client of [dynamic, stack.use(await connectDynamic(options))]) {
+    await expect(client.call("Cart", "a", "clear")).rejects.toThrow(Overloaded)
+    await expect(client.classOf("Card")).rejects.toThrow(UnknownTarget)
+  }
+  for (const client of [typed, stack.use(await connect(options))])
+    await expect(client.actor(Cart, "a").clear()).rejects.toThrow(
+      /log of group main-primary-backup is missing/,
+    )
 })

@@ -39,7 +39,7 @@ it("follows replicas from an earlier release through an upgrade, beyond max_payl
       { group: GroupName("main"), replica: ReplicaId(replica) },
     ]
     serveReplicaContract(connection, own, contractOf([[defineActor(actorClass), mode]]))
-    if (release === "current") serveDescription(connection, own, [actorClass])
+    if (release === "current") serveDescription(connection, own, { actors: [actorClass], elsewhere: [] })
     await connection.flush()
     return connection
   }
