@@ -3,12 +3,13 @@ import type { GroupName } from "@lockstep/core"
 import { type Codec, struct, text, varint, list, replica, type CodecValue } from "@lockstep/core/codec"
 import { groupCodec } from "./address.ts"
 import { type Message, messageCodec, type StepAddress } from "./message.ts"
+import { visiblePartOf } from "./stable-id.ts"
 
 /** A message that has reached its receiver's partition, and waits to be executed. */
 export interface Delivery {
   /** Deliveries execute in the order of their numbers. */
   readonly number: number
-  /** The handler's `context.id`. */
+  /** The handler's `context.id`, which a stable id may precede. */
   readonly id: string
   readonly senderGroup: GroupName
   /** The number of the local timer whose firing this is, or 0. */
@@ -30,7 +31,8 @@ export const attemptsCodec = list(struct({ replica, incarnation: text }))
 export type RecordedAttempts = CodecValue<typeof attemptsCodec>
 
 /** Returns what the handler's context shows of a delivery. */
-export function receivedMessageOf({ id, senderGroup, message }: Delivery): ReceivedMessage {
+export function receivedMessageOf(delivery: Delivery): ReceivedMessage {
+  const [id, { senderGroup, message }] = [visiblePartOf(delivery), delivery]
   const { senderType: type, senderKey: key, kind, missed } = message
   const isCall = kind !== "reply" && kind !== "cancel" // a mode without workflows refuses those as unknown methods
   return { id, sender: { group: senderGroup, type, key }, kind: isCall ? kind : "message", missed }

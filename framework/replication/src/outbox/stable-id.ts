@@ -1,5 +1,4 @@
 import { digest } from "@lockstep/core"
-import type { Delivery } from "./inbox.ts"
 import type { Message } from "./message.ts"
 
 // A delivery's id normally names its place in a log or a channel, which a restore changes. A message that may lead to
@@ -9,6 +8,11 @@ import type { Message } from "./message.ts"
 /** The most characters of a caller's trace context that a message keeps. */
 export const TRACEPARENT_LENGTH = 55
 const ID_LENGTH = 24
+
+interface Identified {
+  readonly id: string
+  readonly message: Message
+}
 
 /** Returns the message with an id that depends only on its cause and its receiver. */
 export function withStableId(message: Message, cause: string): Message {
@@ -22,10 +26,13 @@ export function stableIdOf({ trace }: Message): string | undefined {
 }
 
 /**
- * Moves a message's stable id into its delivery. A state machine's command keeps its usual id behind it: the id seeds
- * `context.random()`, and the caller of a workflow can compute the stable one.
+ * Moves a message's stable id into its delivery. A state machine's command sees only its usual id, which seeds
+ * `context.random()`. The caller of a workflow can compute the stable one, and not every build of a group has one.
  */
-export function identify(delivery: Delivery, { hasEffects }: { readonly hasEffects: boolean }): Delivery {
+export function identify<Delivery extends Identified>(
+  delivery: Delivery,
+  { hasEffects }: { readonly hasEffects: boolean },
+): Delivery {
   const { message } = delivery
   const id = `${stableIdOf(message)}${hasEffects ? "" : `+${delivery.id}`}`
   return {
@@ -36,6 +43,11 @@ export function identify(delivery: Delivery, { hasEffects }: { readonly hasEffec
 }
 
 /** Returns the part of a delivery's id that a restore keeps, if the backup holds the delivery or its cause. */
-export function stablePartOf({ id }: Delivery): string {
+export function stablePartOf({ id }: Identified): string {
   return id[ID_LENGTH] === "+" ? id.slice(0, ID_LENGTH) : id
+}
+
+/** Returns the part of a delivery's id that its handler sees. */
+export function visiblePartOf({ id }: Identified): string {
+  return id[ID_LENGTH] === "+" ? id.slice(ID_LENGTH + 1) : id
 }

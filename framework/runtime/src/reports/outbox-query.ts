@@ -4,6 +4,7 @@ import {
   type MessagingView,
   messagesOf,
   type PartitionAddress,
+  receivedMessageOf,
   type ReplicaStatus,
 } from "@lockstep/replication"
 import { type MessagingReport, messagingReportOf } from "./messaging-report.ts"
@@ -148,7 +149,7 @@ function deadLetterPageOf({ outbox }: MessagingView, after: number): DeadLetterP
     const { kind, senderType, senderKey, type, key, member, args, missed } = delivery.message
     letters.push({
       number: delivery.number,
-      messageId: delivery.id,
+      messageId: receivedMessageOf(delivery).id,
       kind,
       sender: { group: delivery.senderGroup, type: senderType, key: senderKey },
       target: { type, key, method: member },
