@@ -91,7 +91,14 @@ describe("a tally", () => {
       expect([prospect(tally, needed, replicas), "Decided"]).toContain(tally.status._tag)
       seen.add(tally.status._tag)
     })
-    fc.assert(law, { numRuns: runs(1000) })
+    // Random ballots are seldom Impossible, so each status has an example.
+    const pair = names.slice(0, 2)
+    const examples = ["a", "aa", "ab"].map(
+      (said): [{ needed: number; replicas: typeof pair; votes: Array<Vote> }] => [
+        { needed: 2, replicas: pair, votes: Array.from(said, (one, i) => vote(ReplicaId(`r${i}`), one, 0)) },
+      ],
+    )
+    fc.assert(law, { numRuns: runs(1000) + examples.length, examples })
     expect([...seen].toSorted()).toEqual(["Decided", "Impossible", "Waiting"])
   })
 
