@@ -140,7 +140,7 @@ export class LiveProject implements AsyncDisposable {
       const silent = down.length > 0 ? down : await client.seeAllWrites(timeoutMs)
       if (silent.length > 0)
         throw refusal(
-          `${api.name} has counters, and the increments at ${silent.join(", ")} cannot be read, so they could count twice`,
+          `${api.name} has counters, and the increments at ${silent.join(", ")} cannot be read, so they would be added to the imported totals`,
           "bring those replicas back, or remove them from the group",
         )
     }

@@ -5,12 +5,13 @@ import { type DotSet, LeafNode } from "./leaf-node.ts"
 import { MapNode, nodeKindOf, type NodeName, nodeName } from "./map-node.ts"
 import { NodeKind } from "./node-kind.ts"
 
-// Deletion of counter fields. A counter field stores one running sum per writer, so a deletion cannot remove
+// Deletion and assignment of counters. A counter field stores one running sum per writer, so a deletion cannot remove
 // just the increments that it saw. It records the sums that it saw as a baseline instead, and reads subtract
-// the baseline. The node `COUNTER_RESETS` has up to three children for each such field:
+// the baseline. The node `COUNTER_RESETS` has up to four children for each such field:
 //
 // - MultiValue: the baselines. Concurrent deletions leave several; each writer's latest sum counts.
 // - Counter: the increments of writers that have seen a deletion. They can be removed one by one.
+// - Updates: the assignments among those increments. A counter in a map has such a sibling too.
 // - Flag: the seal. The running sums and baselines of a sealed field are dropped for good.
 
 /** Name of the document's node for deleted counters. Its key is not a string, so no field has this name. */
@@ -23,16 +24,37 @@ type Baseline = readonly [writer: string, seq: number, sum: bigint]
 export function incrementsOf(ref: NodeRef): NodeRef {
   const resets = ref.isField ? resetsOf(ref.draft.places) : MapNode.EMPTY
   if (resets.isEmpty || !(resets.get(baselinesName(ref.name)) ?? resets.get(sealName(ref.name)))) return ref
-  return new NodeRef(ref.draft, COUNTER_RESETS).child(ref.name)
+  return removableOf(ref)
 }
 
 /** Returns the value of the counter at `ref`. */
 export function totalOf(ref: NodeRef): bigint {
-  const resets = ref.isField ? resetsOf(ref.draft.places) : MapNode.EMPTY
+  if (!ref.isField) return removableTotalOf(ref)
+  const resets = resetsOf(ref.draft.places)
   if (resets.isEmpty) return ref.leaf.total
-  let total = ref.leaf.total + leafOf(resets, ref.name).total
+  let total = ref.leaf.total + removableTotalOf(removableOf(ref))
   for (const [, , sum] of latestBaselines(resets, ref.name).values()) total -= sum
   return total
+}
+
+/** Whether the counter at `ref` has an increment that no deletion has seen. */
+export function hasIncrements(ref: NodeRef): boolean {
+  return removableOf(ref).node !== undefined || (ref.isField && hasLiveSums(ref.draft.places, ref.name))
+}
+
+/**
+ * Replaces the increments that the draft has seen with one of `total`, and marks it as an assignment. Of
+ * concurrent assignments only one counts, so a repetition at any replica leaves the total as it is.
+ */
+export function assignCounter(ref: NodeRef, total: bigint): void {
+  if (ref.isField) {
+    ref.discardPending()
+    if (hasLiveSums(ref.draft.places, ref.name)) resetSums(ref)
+  }
+  const increments = removableOf(ref)
+  increments.clear()
+  increments.add(total)
+  increments.assignments.put(toByteString(total, "total"))
 }
 
 /** Whether the counter field `name` has a running sum with increments that no deletion has seen. */
@@ -91,6 +113,20 @@ export function mayHaveResets(row: Uint8Array): boolean {
 
 export function resetsOf(fields: MapNode): MapNode {
   return fields.at(COUNTER_RESETS) as MapNode // the name has the kind Map
+}
+
+/** Returns the node with those increments of a counter that can be removed one by one. */
+function removableOf(ref: NodeRef): NodeRef {
+  return ref.isField ? new NodeRef(ref.draft, COUNTER_RESETS).child(ref.name) : ref
+}
+
+/** Sums the increments, without the assignments that have lost to the one with the last dot. */
+function removableTotalOf(increments: NodeRef): bigint {
+  let { total } = increments.leaf
+  const assignments = increments.assignments.node
+  if (assignments instanceof LeafNode)
+    for (const { value } of assignments.all.slice(0, -1)) total -= fromByteString(String(value)) as bigint // written by `assignCounter`
+  return total
 }
 
 function latestBaselines(resets: MapNode, name: NodeName): ReadonlyMap<string, Baseline> {

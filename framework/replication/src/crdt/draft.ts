@@ -1,6 +1,6 @@
 import { Unsupported, NESTING_DEPTH_MAX } from "@lockstep/core"
 import type { NodeChange } from "./change.ts"
-import type { NodeKind } from "./node-kind.ts"
+import { NodeKind } from "./node-kind.ts"
 import type { DottedValue, LeafNode } from "./leaf-node.ts"
 import { nodeKindOf, type CrdtNode, type NodeName, nodeName, MapNode } from "./map-node.ts"
 import type { WriterId } from "./version.ts"
@@ -173,6 +173,11 @@ export class NodeRef {
     return this.leaf.get(PENDING)?.value
   }
 
+  /** The sibling of this counter that lists its assignments. See `assignCounter`. */
+  get assignments(): NodeRef {
+    return new NodeRef(this.draft, nodeName(NodeKind.Updates, this.name.slice(1)), this.#parent)
+  }
+
   /** Returns a reference to a child of this map node. */
   child(name: NodeName): NodeRef {
     return new NodeRef(this.draft, name, this)
@@ -191,6 +196,7 @@ export class NodeRef {
    * not removed.
    */
   clear(): void {
+    if (nodeKindOf(this.name) === NodeKind.Counter) this.assignments.clear()
     if (this.node === undefined) return
     this.#replace(undefined)
     this.#changes().set(this.name, { clears: true })

@@ -1,6 +1,6 @@
 import { Unsupported } from "@lockstep/core"
 import { toByteString } from "./byte-string.ts"
-import { hasLiveSums, incrementsOf, totalOf } from "./counter-reset.ts"
+import { assignCounter, hasIncrements, totalOf } from "./counter-reset.ts"
 import { APPLY_UPDATES_SYMBOL, isCrdt, NODE_REF_SYMBOL } from "./crdt.ts"
 import { hasContent } from "./deletion.ts"
 import type { DocumentDraft, NodeRef } from "./draft.ts"
@@ -82,10 +82,7 @@ export class FieldMerge {
   }
 
   #intoCounter(ref: NodeRef, value: bigint): void {
-    const increments = incrementsOf(ref)
-    const isEmpty = increments.node === undefined && !(ref.isField && hasLiveSums(ref.draft.places, ref.name))
-    const difference = value - totalOf(ref)
-    if (isEmpty || (difference !== 0n && this.#replaces())) increments.add(difference)
+    if (!hasIncrements(ref) || (totalOf(ref) !== value && this.#replaces())) assignCounter(ref, value)
   }
 
   #intoMultiValue(ref: NodeRef, values: ReadonlyArray<unknown>, path: string): void {

@@ -19,7 +19,7 @@ export const NodeKind = {
   Map: 4,
   /**
    * A node that keeps every update as opaque bytes, for a library that merges the updates itself. Used by
-   * YDoc, which passes them to Yjs.
+   * YDoc, which passes them to Yjs. Inside a map, where no YDoc can be, it lists a counter's assignments.
    */
   Updates: 5,
 } as const

@@ -60,7 +60,10 @@ function valueOf(ref: NodeRef, read?: UpdatesReader): unknown {
     case NodeKind.MultiValue:
       return [...new Set(ref.leaf.all.map(({ value }) => String(value)))].toSorted().map(fromByteString)
     case NodeKind.Map: {
-      const names = ref.places.entries().map(([name]) => name)
+      const names = ref.places
+        .entries()
+        .map(([name]) => name)
+        .filter((name) => nodeKindOf(name) !== NodeKind.Updates) // the assignments of counters
       return names.every((name) => nodeKindOf(name) === NodeKind.Flag)
         ? new Set(names.map(nodeKeyOf))
         : new Map(names.map((name) => [nodeKeyOf(name), valueOf(ref.child(name))]))

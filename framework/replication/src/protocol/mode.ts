@@ -378,11 +378,6 @@ export interface ClientProtocol<Call> {
    */
   adoptAll?(): ReadonlyArray<ReplicaId>
   /**
-   * Sends each actor's later calls to one replica, which depends only on the roster, and never fails over. That replica
-   * puts the calls of all pinned clients in one order. Defined in the modes that merge.
-   */
-  pin?(): void
-  /**
    * Makes later calls see at least what another client's token has seen, if the replicas have confirmed that
    * state to this client. Returns false otherwise, and changes nothing, so a forged token cannot delay other
    * calls. Throws Malformed if the token is invalid. Defined in the modes that have a `session`.

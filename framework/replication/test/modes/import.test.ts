@@ -25,7 +25,7 @@ describe("an import in a mode that merges", () => {
     expect(load("overwrite")).toEqual(["changed", "unchanged", 5, ["new"]])
   })
 
-  it("counts once if it is repeated at a site that lacks the first attempt", () => {
+  it("finds the first attempt if it is repeated at a site that lacks it", () => {
     const cluster = baskets()
     const [first, ...others] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ...Array<ReplicaId>]
     const row = ["create", encodeState({ total: 5 }), 0]
@@ -50,36 +50,37 @@ describe("an import in a mode that merges", () => {
     expect(value(again)).toBe("unchanged")
   })
 
-  it("counts once if two imports begin at the same time, near different sites", () => {
+  it("counts once if every site imports while it is cut off", () => {
     const cluster = baskets()
-    cluster.network.isLost = () => true
-    const load = (near: ReplicaId) => {
+    for (const near of cluster.names) {
       cluster.renewClient(undefined, `_operator--${near}`)
-      cluster.client.protocol.pin?.()
-      cluster.network.partition([[CLIENT, near], cluster.names.filter((name) => name !== near)])
-      const call = cluster.call(STATE, "a", "create", encodeState({ total: 5 }), 0)
-      cluster.advance(500)
-      cluster.network.partition([])
-      cluster.advance(500)
-      return value(call)
+      cluster.network.partition(cluster.names.map((name) => (name === near ? [CLIENT, name] : [name])))
+      expect(ask(cluster, STATE, "a", "create", encodeState({ total: 5 }), 0)).toBe("created")
     }
-    expect(cluster.names.map(load)).toEqual(["created", "unchanged", "unchanged"])
+    cluster.network.partition([])
+    heal(cluster)
+    cluster.renewClient()
+    expect(ask(cluster, "get", "a")).toBe(5)
   })
 
-  it("leaves an actor to its first owner, which puts simultaneous imports in order", () => {
-    const group = new Quorums(Tallies)
-    group.renewClient(undefined, "_operator--1")
-    group.client.protocol.pin?.()
-    group.network.mute = group.of("a")[0]
-    const call = group.call(STATE, "a", "create", encodeState({ all: { x: 5 } }), 0)
-    group.advance(2000)
-    expect(group.copies).toBe(0)
-    group.network.mute = undefined
-    expect(value(group.ended(call))).toBe("created")
+  it("counts once if every owner imports while it is cut off", () => {
+    const group = new Quorums(Tallies, { r: 1, w: 1 })
+    const load = (name: string) => {
+      group.renewClient(undefined, `_operator--${name}`)
+      return value(group.ended(group.call(STATE, "a", "create", encodeState({ all: { x: 5 } }), 0)))
+    }
+    for (const near of group.names) {
+      group.network.partition(group.names.map((name) => (name === near ? [CLIENT, name] : [name])))
+      expect(load(near)).toBe("created")
+    }
+    group.network.partition([])
+    group.heal()
+    group.advance(30_000)
+    expect(load("again")).toBe("unchanged")
   })
 
   it.each(["r0", "r1", "r2"].map(ReplicaId))(
-    "counts once if only the owner %s has the first attempt",
+    "finds the first attempt if only the owner %s has it",
     (owner) => {
       const group = new Quorums(Tallies, { r: 1, w: 1 })
       const args = encodeIntoSharedBuffer(["create", encodeState({ all: { x: 5 } }), 0])

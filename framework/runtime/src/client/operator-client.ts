@@ -34,16 +34,16 @@ export class OperatorClient implements Disposable {
   }
 
   /**
-   * Makes later calls see the writes of all replicas so far, and the later ones of other such clients. In a mode that
-   * merges, they otherwise need not. Returns the replicas that did not answer in time.
+   * Makes later calls see the writes of all replicas, which in a mode that merges they otherwise need not. Returns the
+   * replicas that did not answer in time.
    */
   async seeAllWrites(deadlineMs: number): Promise<ReadonlyArray<ReplicaId>> {
     const { rosters } = this.#client.group
     if (this.#mode.checkReadQuorum !== undefined)
       this.#readQuorum = Math.max(...rosters.map(({ voters }) => voters.length))
-    const senders = rosters.map((_, index) => this.#senderOf(Partition(index)))
-    for (const sender of senders) sender.pin()
-    const silent = await Promise.all(senders.map((sender) => sender.adoptAll(deadlineMs)))
+    const silent = await Promise.all(
+      rosters.map((_, index) => this.#senderOf(Partition(index)).adoptAll(deadlineMs)),
+    )
     return [...new Set(silent.flat())]
   }
 

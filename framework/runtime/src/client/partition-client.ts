@@ -190,11 +190,6 @@ export class PartitionClient {
     return this.#compareUntil(() => this.#protocol.adoptAll?.(), deadlineMs)
   }
 
-  /** See `ClientProtocol.pin`. */
-  pin(): void {
-    this.#protocol.pin?.()
-  }
-
   async #compareUntil(
     awaited: () => ReadonlyArray<ReplicaId> | undefined,
     deadlineMs: number,

@@ -83,7 +83,6 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   #probes = new Map<number, ReplicaId>()
   #probeAtMs = Number.NEGATIVE_INFINITY
   #replyBytes = 0
-  #isPinned = false
 
   constructor(options: ClientOptions, rules: QuorumRules) {
     this.#options = options
@@ -103,10 +102,6 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
 
   get counts(): ClientCounts {
     return { ...this.#counts, ...this.#session.counts, ...this.#answers.counts }
-  }
-
-  pin(): void {
-    this.#isPinned = true
   }
 
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
@@ -258,8 +253,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
     }
     if (preferred.some((replica) => presence.isAwaited(replica, nowMs))) return undefined
     const present = preferred.filter(this.#isPresent).slice(0, n)
-    const candidates = this.#isPinned ? present.filter((replica) => replica === preferred[0]) : present
-    const coordinator = presence.chooseCoordinator(candidates, nowMs)
+    const coordinator = presence.chooseCoordinator(present, nowMs)
     if (coordinator === undefined) {
       if (this.#rosterNews.tryRefresh(nowMs)) this.#session.emit({ _tag: "Refresh" })
       return undefined

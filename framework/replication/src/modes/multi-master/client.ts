@@ -104,10 +104,6 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     return silent
   }
 
-  pin(): void {
-    this.#selector.pin()
-  }
-
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
     this.#session.advance(input)
     switch (input._tag) {
@@ -154,7 +150,9 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     if (!this.busy) return
     if (this.#session.inFlight.size === 0) this.#selector.reconsider(nowMs)
     if (this.#selector.place === undefined) return this.#locate(nowMs)
-    if (this.#selector.shouldSearchForLocal(nowMs)) this.#survey(nowMs)
+    const search = this.#selector.startLocalSearch(nowMs)
+    if (search === "all") this.#survey(nowMs)
+    else if (search === "selected") this.#sendLocate([this.#selector.place.replica])
     const session = this.#session
     for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs))
       // the session id is derived from the client id, so opening a session needs no round trip

@@ -12,8 +12,7 @@ const LOCATE_MS = 100
 const SUSPECT_MS = 250
 /**
  * If the selected replica has not replied for this long, for example because the client was idle, the client
- * selects a replica again. A client that uses a replica on another NATS server also searches for a closer
- * replica at this interval.
+ * selects a replica again. At this interval, the client also checks that its replica is still the closest.
  */
 const STALE_MS = 3000
 /** After this many `Locate` rounds without a reply, the roster may be outdated and is read again. */
@@ -63,7 +62,6 @@ export class ReplicaSelector {
    * another NATS server.
    */
   #localOnlyRoundsLeft = LOCAL_ONLY_ROUNDS
-  #isPinned = false
 
   constructor(roster: Roster) {
     this.#roster = roster
@@ -77,25 +75,13 @@ export class ReplicaSelector {
     return this.#roster.voters
   }
 
-  /** The voters that may be selected. */
-  get #candidates(): ReadonlyArray<ReplicaId> {
-    return this.#isPinned ? this.voters.slice(0, 1) : this.voters
-  }
-
-  /** Selects only the first voter from now on. */
-  pin(): void {
-    this.#isPinned = true
-    this.#local = undefined
-    this.deselect()
-  }
-
   /** Adopts the roster if its epoch is newer, and returns whether it did. */
   updateRoster(roster: Roster): boolean {
     if (roster.epoch <= this.#roster.epoch) return false
     this.#roster = roster
     this.#rosterNews.reset()
     this.#local = undefined
-    if (this.#selected !== undefined && !this.#candidates.includes(this.#selected.replica)) this.deselect()
+    if (this.#selected !== undefined && !roster.voters.includes(this.#selected.replica)) this.deselect()
     return true
   }
 
@@ -121,13 +107,13 @@ export class ReplicaSelector {
   }
 
   /**
-   * Whether the client should now search for a replica on its own NATS server. True only while the selected
-   * replica is on another server, and at most once every `STALE_MS`.
+   * Returns the replicas to ask for their NATS server now, at most once every `STALE_MS`. A local replica is
+   * asked too, because it may only be visiting while its own server is down.
    */
-  shouldSearchForLocal(nowMs: number): boolean {
-    if (this.#selected === undefined || nowMs < this.#localSearchAtMs) return false
+  startLocalSearch(nowMs: number): "none" | "selected" | "all" {
+    if (this.#selected === undefined || nowMs < this.#localSearchAtMs) return "none"
     this.#localSearchAtMs = nowMs + STALE_MS
-    return !this.#isLocal(this.#selected.replica)
+    return this.#isLocal(this.#selected.replica) ? "selected" : "all"
   }
 
   /** Clears the selection, and allows a `Locate` round immediately. */
@@ -164,7 +150,7 @@ export class ReplicaSelector {
     if (this.#unavailable.has(replica)) return false
     const { run } = reply
     this.#unansweredRounds = 0
-    if (!this.#candidates.includes(replica)) return false
+    if (!this.voters.includes(replica)) return false
     if (reply._tag === "Here") this.#servers.set(replica, reply.server)
     const before = this.#selected
     if (this.#localOnlyRoundsLeft > 0 && !this.#isLocal(replica)) return false
@@ -193,8 +179,7 @@ export class ReplicaSelector {
 
   /** Creates the error for commands that no replica accepted before the deadline. They were not executed. */
   unreachableError(): NoQuorum {
-    const missing = this.#candidates
-    const detail = `${this.#isPinned ? `${missing[0]} has not` : "No replica"} replied before the deadline.`
+    const [missing, detail] = [this.voters, "No replica replied before the deadline."]
     return new NoQuorum({ needed: 1, testimonies: [], missing, command: undefined, seq: undefined, detail })
   }
 }

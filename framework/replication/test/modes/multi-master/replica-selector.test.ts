@@ -67,6 +67,14 @@ describe("the selected replica", () => {
     expect(work(cluster, 4000)).toBe(R1)
   })
 
+  it("is the local one again after a replica that visited the client's server has returned to its own", () => {
+    const cluster = callerAt(R2)
+    cluster.network.servers.set(R0, R2)
+    expect(work(cluster)).toBe(R0)
+    cluster.network.servers.set(R0, R0)
+    expect(work(cluster, 7000)).toBe(R2)
+  })
+
   it("is the first to reply if the client's server has none, after a single wait", () => {
     const cluster = callerAt("elsewhere")
     expect(work(cluster)).toBe(R0)
