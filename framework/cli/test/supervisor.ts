@@ -121,7 +121,12 @@ export class Supervisor implements AsyncDisposable {
   #spawn(name: string, unit: ReturnType<typeof readUnit>): void {
     const { command, cwd, env, restartMs } = unit
     const [program = "", ...args] = command.map(onThisMachine)
-    const child = spawn(program, args, { cwd, env, stdio: ["ignore", "pipe", "pipe"] })
+    const { NODE_COMPILE_CACHE } = process.env // see vitest.config.ts
+    const child = spawn(program, args, {
+      cwd,
+      env: { NODE_COMPILE_CACHE, ...env },
+      stdio: ["ignore", "pipe", "pipe"],
+    })
     killOnParentExit(child)
     this.#running.set(name, child)
     for (const stream of [child.stdout, child.stderr])
