@@ -144,7 +144,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     file: "replication/src/crdt/counter-reset.ts",
     find: "baseline[1] > (latest.get(baseline[0])?.[1] ?? 0)",
     replace: "baseline[1] < (latest.get(baseline[0])?.[1] ?? Infinity)",
-    seed: 677,
+    seed: 2482,
     seedsMax: 3000,
     mode: "multi-master",
   },

@@ -5,16 +5,16 @@ import { type DotSet, LeafNode } from "./leaf-node.ts"
 import { MapNode, nodeKindOf, type NodeName, nodeName } from "./map-node.ts"
 import { NodeKind } from "./node-kind.ts"
 
-// Deletion and assignment of counters. A counter field stores one running sum per writer, so a deletion cannot remove
-// just the increments that it saw. It records the sums that it saw as a baseline instead, and reads subtract
-// the baseline. The node `COUNTER_RESETS` has up to four children for each such field:
+// Deletion and assignment of counters. A counter field stores one running sum per writer, so a deletion
+// cannot remove just the increments that it saw. It records the sums that it saw as a baseline instead, and
+// reads subtract the baseline. The node `COUNTER_RESETS` has up to four children for each such field:
 //
 // - MultiValue: the baselines. Concurrent deletions leave several; each writer's latest sum counts.
 // - Counter: the increments of writers that have seen a deletion. They can be removed one by one.
 // - Updates: the assignments among those increments. A counter in a map has such a sibling too.
 // - Flag: the seal. The running sums and baselines of a sealed field are dropped for good.
 
-/** Name of the document's node for deleted counters. Its key is not a string, so no field has this name. */
+/** Name of the document's node for deleted and assigned counters. No field has it, as its key is not a string. */
 export const COUNTER_RESETS: NodeName = nodeName(NodeKind.Map, toByteString(null, "name"))
 
 /** One writer's running sum, as of its write number `seq`. */

@@ -283,7 +283,9 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
         // A reply to a discarded copy says nothing about the process that has the batch now.
         if (message.replica !== batch.sentTo?.replica || !batch.copies.has(reply.copy)) return
         batch.isUnrecorded = reply.run !== batch.sentTo.run
-        if (!batch.discardCopy(reply.copy) && reply.isFinal) this.#handleUnrecorded(batch)
+        batch.discardCopy(reply.copy)
+        // An earlier copy may have reached the previous process. Later copies get replies of their own.
+        if (reply.isFinal && batch.hasCopyBefore(reply.copy)) this.#handleUnrecorded(batch)
         return
       case "Unavailable":
         if (message.replica !== batch.sentTo?.replica || reply.run !== batch.sentTo.run) return

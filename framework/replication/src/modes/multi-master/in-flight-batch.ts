@@ -46,14 +46,16 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
     return this.refusal !== undefined
   }
 
+  hasCopyBefore(copy: number): boolean {
+    return [...this.copies].some((other) => other < copy)
+  }
+
   /**
-   * Forgets one transmission (`copy`) of the batch that is known never to be executed. Returns true if no
-   * other transmission is outstanding, in which case the batch may be sent to a different replica.
+   * Forgets one transmission (`copy`) of the batch that is known never to be executed. If no other
+   * transmission is outstanding, the batch may be sent to a different replica.
    */
-  discardCopy(copy: number): boolean {
-    if (!this.copies.delete(copy) || this.copies.size > 0) return false
-    this.markUnsent()
-    return true
+  discardCopy(copy: number): void {
+    if (this.copies.delete(copy) && this.copies.size === 0) this.markUnsent()
   }
 
   /**

@@ -75,6 +75,20 @@ describe("the selected replica", () => {
     expect(work(cluster, 7000)).toBe(R2)
   })
 
+  it.each([R2, "elsewhere"])(
+    "may restart unnoticed just before a client at %s asks for its server",
+    (server) => {
+      const cluster = callerAt(server)
+      const selected = ReplicaId(work(cluster, 2000) ?? "")
+      cluster.stop(selected)
+      cluster.start(selected)
+      cluster.advance(2000)
+      const call = cluster.call("add", "k", 1)
+      cluster.advance(500)
+      expect(value(call)).toBe(11)
+    },
+  )
+
   it("is the first to reply if the client's server has none, after a single wait", () => {
     const cluster = callerAt("elsewhere")
     expect(work(cluster)).toBe(R0)
