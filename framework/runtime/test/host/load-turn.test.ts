@@ -15,6 +15,8 @@ it("replicas load one at a time and never as a primary, also if one dies in its 
   const hosts = await Promise.all(replicas.map(start))
   const tally = stack.use(await connect(options)).actor(Tally, "a")
   await tally.add(1)
+  // The first primary serves alone for a moment, and has no backup to hand over to.
+  await expect.poll(() => hosts.map(({ status }) => status[0]?.term?.inSync.length)).toEqual([3, 3, 3])
   const steps: Array<string> = []
   await Promise.all(
     hosts.map(async (one) => {
