@@ -4,7 +4,8 @@ import type { Exchange } from "./exchange.ts"
 import { KEY_LENGTH_MAX } from "./keys.ts"
 import { checkMethod, problemOf, Refusal } from "./problem.ts"
 import { reserveStream } from "./stream-slot.ts"
-import { checkQueryNames, queryOf, segmentsOf } from "./url.ts"
+import { checkQueryNames, queryOf } from "./query.ts"
+import { segmentsOf } from "./url.ts"
 
 const HEADERS = {
   "content-type": "text/event-stream",

@@ -39,7 +39,7 @@ export function createGateway(options: GatewayOptions): Gateway {
   const access = accessOf(options, limits)
   const onError = failureListenerOf(options)
   const readiness = new Readiness(access.permanent, onError)
-  const documents = new DocumentCache({ basePath, isOpen: options.callers === "open" })
+  const documents = new DocumentCache()
   const shared = { access, basePath, limits, onError }
 
   // Hono would decode `%25` and `%2F` differently from other escapes, so the routes get the raw path.
@@ -51,7 +51,9 @@ export function createGateway(options: GatewayOptions): Gateway {
   route("/events/*", answerEvents)
   route("/openapi.json", async ({ request }, client) => {
     checkMethod(request, "GET")
-    return jsonResponse(documents.textOf(await client.describe()))
+    return jsonResponse(
+      documents.textOf(await client.describe(), { basePath, isOpen: options.callers === "open" }),
+    )
   })
   app.all("/healthz", ({ req }) => probe(req.raw, () => undefined))
   app.all("/readyz", ({ req }) => probe(req.raw, () => readiness.check()))

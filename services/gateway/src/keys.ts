@@ -2,7 +2,7 @@ import { InvalidArgument } from "lockstep"
 import type { DynamicClient } from "lockstep/dynamic"
 import { type Exchange, jsonResponse } from "./exchange.ts"
 import { checkMethod, quote, Refusal } from "./problem.ts"
-import { checkQueryNames, queryOf } from "./url.ts"
+import { checkQueryNames, queryOf } from "./query.ts"
 
 export const PAGE_KEYS_MAX = 1000
 export const KEY_LENGTH_MAX = 256

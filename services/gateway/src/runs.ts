@@ -3,7 +3,8 @@ import { type DynamicClient, toJson } from "lockstep/dynamic"
 import { type Exchange, jsonResponse } from "./exchange.ts"
 import { checkMethod, quote, Refusal } from "./problem.ts"
 import { reserveStream } from "./stream-slot.ts"
-import { queryOf, segmentsOf } from "./url.ts"
+import { queryOf } from "./query.ts"
+import { segmentsOf } from "./url.ts"
 
 /** The longest wait. Common proxies end a silent request after a minute. */
 export const WAIT_SECONDS_MAX = 50

@@ -31,40 +31,8 @@ export function escapeDotSegments(target: string): string {
   )
 }
 
-/** Returns a URL's query parameters. Unlike `URLSearchParams`, refuses malformed text and repeated names. */
-export function queryOf(url: string): ReadonlyMap<string, string> {
-  const start = url.indexOf("?")
-  if (start === -1) return NO_PARAMETERS
-  const parameters = new Map<string, string>()
-  for (const pair of url
-    .slice(start + 1)
-    .replaceAll("+", " ")
-    .split("&")) {
-    if (pair === "") continue
-    const [name = "", ...value] = pair.split("=").map(decode)
-    if (parameters.has(name))
-      throw new Refusal(
-        "InvalidRequest",
-        `The query parameter ${quote(name)} is repeated. Give an array as JSON, such as [1,2].`,
-      )
-    parameters.set(name, value.join("="))
-  }
-  return parameters
-}
-
-/** Throws if the query has a parameter that is not in `known`. */
-export function checkQueryNames(query: ReadonlyMap<string, string>, known: ReadonlyArray<string>): void {
-  const unknown = [...query.keys()].find((name) => !known.includes(name))
-  if (unknown !== undefined)
-    throw new Refusal(
-      "InvalidRequest",
-      `The query parameter ${quote(unknown)} is unknown. Choose from: ${known.join(", ")}.`,
-    )
-}
-
-const NO_PARAMETERS: ReadonlyMap<string, string> = new Map()
-
-function decode(text: string): string {
+/** Decodes percent-encoded text, or throws a Refusal. */
+export function decode(text: string): string {
   try {
     return decodeURIComponent(text)
   } catch {

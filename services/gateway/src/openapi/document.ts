@@ -11,19 +11,15 @@ export interface DocumentOptions {
   readonly isOpen: boolean
 }
 
-/** Builds the OpenAPI document once for each description. */
+/** Keeps the last OpenAPI document. */
 export class DocumentCache {
-  readonly #options: DocumentOptions
-  readonly #texts = new WeakMap<Api, string>()
+  #last: { readonly api: Api; readonly basePath: string; readonly text: string } | undefined
 
-  constructor(options: DocumentOptions) {
-    this.#options = options
-  }
-
-  textOf(api: Api): string {
-    const text = this.#texts.get(api) ?? JSON.stringify(documentOf(api, this.#options), undefined, 2)
-    this.#texts.set(api, text)
-    return text
+  textOf(api: Api, options: DocumentOptions): string {
+    const { basePath } = options
+    if (this.#last?.api !== api || this.#last.basePath !== basePath)
+      this.#last = { api, basePath, text: JSON.stringify(documentOf(api, options), undefined, 2) }
+    return this.#last.text
   }
 }
 
