@@ -3,7 +3,7 @@ import {
   ByteWriter,
   decodeOutcomes,
   isSuccessOutcomeAtOffset,
-  looksLikeException,
+  isException,
   type RefusalReason,
   Unsupported,
   writeRefusedOutcome,
@@ -179,9 +179,7 @@ export class CallRunner {
     if (tryReadOnly(target.definition, actor, run, PREVIEW_READS_MAX) === undefined) return undefined
     const [outcome] = decodeOutcomes(discarded.view(), 1)
     // The view may be the cause of an exception.
-    return outcome?._tag === "Threw" && !looksLikeException(outcome)
-      ? Buffer.from(discarded.view())
-      : undefined
+    return outcome?._tag === "Threw" && !isException(outcome) ? Buffer.from(discarded.view()) : undefined
   }
 
   /** Replaces the actor with an earlier instance, and repeats the calls that have run since. */

@@ -26,7 +26,7 @@ export interface ExecutionRules {
   /** Whether a stack overflow undoes the call, whatever `onError` says. */
   readonly undoesOverflows: boolean
   /** Whether an outcome tells an ActorError from an exception of the same name. */
-  readonly marksMeantErrors: boolean
+  readonly marksErrors: boolean
   /** Whether a method may use `Date`, `Math.random`, and the default time zone and locale. */
   readonly hasAmbient: boolean
   /** Whether class instances can be a run's arguments, and survive in a stored call whose method gains a parameter. */
@@ -73,7 +73,7 @@ const RULES_2: ExecutionRules = {
   backlogRefusesRepetitions: true,
   hasAmbient: false,
   undoesOverflows: false,
-  marksMeantErrors: false,
+  marksErrors: false,
   guardsResults: false,
   storesInstances: false,
   sentBytesMax: Infinity,
@@ -89,7 +89,7 @@ const RULES_3: ExecutionRules = {
   backlogRefusesRepetitions: true,
   hasAmbient: false,
   undoesOverflows: false,
-  marksMeantErrors: false,
+  marksErrors: false,
   guardsResults: false,
   storesInstances: false,
   sentBytesMax: Infinity,
@@ -102,7 +102,7 @@ export const CURRENT_RULES: ExecutionRules = {
   backlogRefusesRepetitions: false,
   hasAmbient: true,
   undoesOverflows: true,
-  marksMeantErrors: true,
+  marksErrors: true,
   guardsResults: true,
   storesInstances: true,
   sentBytesMax: 64 * 1024 * 1024,
@@ -118,6 +118,8 @@ export interface WorkflowRules {
   readonly failsOnOverflow: boolean
   /** Whether the run's end tells Lockstep's failures from the errors of user code that have the same code. */
   readonly separatesErrorCodes: boolean
+  /** Whether the outcome of a step or a run tells an ActorError from an exception of the same name. */
+  readonly marksErrors: boolean
   /** Whether the code may use `Date`, `Math.random`, and the default time zone and locale. */
   readonly hasAmbient: boolean
   /** Whether an effect's first claim marks its start, so that the runner's silence from then on is a failure. */
@@ -153,6 +155,7 @@ const WORKFLOW_RULES_3: WorkflowRules = {
   hasAmbient: false,
   failsOnOverflow: false,
   separatesErrorCodes: false,
+  marksErrors: false,
   countsStartedAttempts: false,
   rescuesRuns: false,
   adaptsArguments: false,
@@ -167,6 +170,7 @@ export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
   hasAmbient: true,
   failsOnOverflow: true,
   separatesErrorCodes: true,
+  marksErrors: true,
   countsStartedAttempts: true,
   rescuesRuns: true,
   adaptsArguments: true,

@@ -39,7 +39,7 @@ export interface ExecutionRequest {
    * then refused.
    */
   readonly outdated?: ReadonlyArray<string> | undefined
-  /** If true, stored outcomes omit the mark of `markErrorAsMeant`, because an old primary would send it to old clients. */
+  /** If true, stored outcomes omit the mark of `markError`, because an old primary would send it to old clients. */
   readonly storesUnmarkedErrors?: boolean | undefined
   /** The classes whose backlog is full, each with the detail of the refusal that callers' commands get. */
   readonly overloads?: ReadonlyMap<string, string> | undefined

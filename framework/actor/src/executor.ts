@@ -10,7 +10,7 @@ import {
   throttledRefusalFor,
   Unsupported,
   stuckRefusalFor,
-  withoutMeantMark,
+  withoutErrorMark,
 } from "@lockstep/core"
 import { decodeActorAddingMissingFields } from "./added-fields.ts"
 import { needsContextArgument, readArguments } from "./argument-bytes.ts"
@@ -560,7 +560,7 @@ export class Executor {
     if (keyed !== undefined && refusal === undefined && shouldCacheOutcomeForIdempotency(outcomes.last)) {
       loaded.isWritten = true
       const stored =
-        running.job.execution.storesUnmarkedErrors === true ? withoutMeantMark(outcomes.last) : outcomes.last
+        running.job.execution.storesUnmarkedErrors === true ? withoutErrorMark(outcomes.last) : outcomes.last
       ;(loaded.answers ??= new IdempotencyCache()).add(keyed, stored, this.#options.clock())
       ;(loaded.answered ??= new Set()).add(keyed.key)
     }

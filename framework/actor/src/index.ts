@@ -142,6 +142,7 @@ export { RUN_CANCEL_METHOD, RUN_STATUS_METHOD } from "./workflow/run-methods.ts"
 export {
   decodeSettled,
   encodeSettled,
+  exceptionOutcome,
   failureOutcome,
   isFailedCall,
   limitOutcome,

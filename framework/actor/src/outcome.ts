@@ -6,8 +6,8 @@ import {
   writeRefusedOutcome,
   writeReturnedOutcome,
   writeThrownErrorOutcome,
-  looksLikeException,
-  markErrorAsMeant,
+  isException,
+  markError,
 } from "@lockstep/core"
 import { type ExecutionRules } from "./execution-rules.ts"
 
@@ -60,17 +60,18 @@ export function writeOutcomeForReturnValue(writer: ByteWriter, value: unknown): 
 export function writeOutcomeForError(
   writer: ByteWriter,
   error: unknown,
-  rules?: Pick<ExecutionRules, "marksMeantErrors">,
+  rules?: Pick<ExecutionRules, "marksErrors">,
 ): "refusal" | "uncaught" {
   const start = writer.length
   writer.setLimit(WRITTEN_BYTES_MAX)
   try {
     const isMeant = isActorError(error)
-    if (isMeant) writeThrownErrorOutcome(writer, String(error.code), error.data)
-    else writeThrownErrorOutcome(writer, error instanceof Error ? String(error.name) : "NonError", null)
+    const code = String(isMeant ? error.code : error instanceof Error ? error.name : "NonError")
+    const data = isMeant ? error.data : null
+    writeThrownErrorOutcome(writer, code, data)
     // A command may pass on the exception of another that it has called.
-    if (isMeant && rules?.marksMeantErrors === true && !error.isException && looksLikeException(error))
-      markErrorAsMeant(writer, start)
+    if (rules?.marksErrors === true && (isMeant && !error.isException) === isException({ code, data }))
+      markError(writer, start)
     writer.setLimit()
     return isMeant ? "refusal" : "uncaught"
   } catch (cause) {

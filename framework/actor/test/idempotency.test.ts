@@ -172,8 +172,8 @@ it.each([false, true])(
   async (isMixed) => {
     const ann = executed(undefined, undefined, { client: "memory", storesUnmarkedErrors: isMixed })
     const threw = { _tag: "Threw", code: "CardError", data: null }
-    expect(await ann.send("order-17", "decline")).toEqual({ ...threw, isMeant: true })
-    expect(await ann.send("order-17", "decline")).toEqual(isMixed ? threw : { ...threw, isMeant: true })
+    expect(await ann.send("order-17", "decline")).toEqual({ ...threw, isException: false })
+    expect(await ann.send("order-17", "decline")).toEqual(isMixed ? threw : { ...threw, isException: false })
   },
 )
 

@@ -12,8 +12,8 @@ const CLIENT_CAPABILITIES = {
   Backlogged: (client: string) => markOf(client, 1) === "q" || client.endsWith("memory"),
   /** A primary's reply that its predecessor never started a batch. */
   Unstarted: (client: string) => markOf(client, 2) === "h",
-  /** The mark of an ActorError that looks like an exception. */
-  MeantErrors: (client: string) => markOf(client, 2) === "h" || client.endsWith("memory"),
+  /** The mark that tells an exception from an ActorError. */
+  MarkedErrors: (client: string) => markOf(client, 2) === "h" || client.endsWith("memory"),
   Stuck: (client: string) => markOf(client, 2) === "h" || client.endsWith("memory"),
 }
 

@@ -338,8 +338,8 @@ export class ActorError<Code extends string = string, Data = unknown> extends Lo
    */
   readonly isDefect: boolean
   /**
-   * True if the method has thrown something other than an ActorError, and `code` is a name such as `TypeError`. The
-   * name must end in `Error` or `Exception`. In a workflow, an ActorError with such a code and `null` as data counts too.
+   * True if the method has thrown something other than an ActorError, which usually means a bug. `code` is then
+   * the exception's name, such as `TypeError`.
    */
   readonly isException: boolean
   /**

@@ -17,8 +17,8 @@ export type Outcome =
       readonly code: string
       readonly data: CanonicalValue
       readonly isUndone?: true
-      /** Set for an ActorError that would otherwise be read as an exception. */
-      readonly isMeant?: true
+      /** Set only in a marked outcome. Read it with {@link isException}. */
+      readonly isException?: boolean
     }
   /** The framework refused the command, by a rule that every replica applies identically. */
   | {
@@ -64,26 +64,33 @@ export function isDefect(reason: string): boolean {
   return DEFECTS.has(reason)
 }
 
-/** Whether an error has the form in which an unexpected exception travels: its name, with null as data. */
-export function looksLikeException({
-  code,
-  data,
-}: {
+/**
+ * Whether a thrown error is an exception, and not an ActorError. An outcome has a mark exactly if the default for
+ * its code and data would be wrong. Earlier versions of Lockstep know only that default.
+ */
+export function isException(error: {
   readonly code: string
   readonly data: unknown
+  readonly isException?: boolean
 }): boolean {
-  return data === null && /(?:Error|Exception|^Unsupported)$/.test(code)
+  return error.isException ?? (error.data === null && /(?:Error|Exception|^Unsupported)$/.test(error.code))
 }
 
-/** Marks the thrown error at offset `start` as an ActorError, although it looks like an exception. */
-export function markErrorAsMeant(writer: ByteWriter, start: number): void {
-  writer.view()[start] = Kind.Meant
+/** Marks the thrown error at offset `start`, which inverts the default of {@link isException}. */
+export function markError(writer: ByteWriter, start: number): void {
+  writer.view()[start] = Kind.Marked
 }
 
-/** Returns an outcome without the mark of `markErrorAsMeant`, which earlier versions of Lockstep cannot read. */
-export function withoutMeantMark(bytes: Uint8Array): Uint8Array {
+/** Reverses {@link withoutErrorMark}. */
+export function withErrorMark(bytes: Uint8Array): Uint8Array {
   const at = bytes[0] === Kind.Undone ? 1 : 0
-  return bytes[at] === Kind.Meant ? bytes.with(at, Kind.Threw) : bytes
+  return bytes[at] === Kind.Threw ? bytes.with(at, Kind.Marked) : bytes
+}
+
+/** Returns an outcome without the mark of `markError`, which earlier versions of Lockstep cannot read. */
+export function withoutErrorMark(bytes: Uint8Array): Uint8Array {
+  const at = bytes[0] === Kind.Undone ? 1 : 0
+  return bytes[at] === Kind.Marked ? bytes.with(at, Kind.Threw) : bytes
 }
 
 /**
@@ -216,7 +223,7 @@ export function markOutcomeRolledBack(writer: ByteWriter, start: number): void {
  * Converts the outcome that was last written to `writer`, at offset `start`, into a format that `client` can
  * read.
  *
- * The function removes the mark of `markErrorAsMeant` unless the client reads it. It changes nothing else for a
+ * The function removes the mark of `markError` unless the client reads it. It changes nothing else for a
  * client that supports outcome format 2. An older client reads only format 1. For such a
  * client, the function removes the marker that says a failed command was rolled back, and replaces a
  * `Forbidden` refusal with `InvalidArgument`.
@@ -227,7 +234,7 @@ export function downgradeOutcomeForOldClient(
   client: string | undefined,
 ): void {
   const kindAt = writer.at(start) === Kind.Undone ? start + 1 : start
-  if (writer.at(kindAt) === Kind.Meant && !clientReads(client ?? "", "MeantErrors"))
+  if (writer.at(kindAt) === Kind.Marked && !clientReads(client ?? "", "MarkedErrors"))
     writer.view()[kindAt] = Kind.Threw
   if (client !== undefined && clientReads(client, "DetailedOutcomes")) return
   if (writer.at(start) === Kind.Undone) writer.raw(cut(writer, start).subarray(1))
@@ -241,7 +248,7 @@ function cut(writer: ByteWriter, start: number): Buffer {
   return bytes
 }
 
-const Kind = { Returned: 0, Threw: 1, Refused: 2, Undone: 3, Meant: 4 } as const
+const Kind = { Returned: 0, Threw: 1, Refused: 2, Undone: 3, Marked: 4 } as const
 
 function readOutcome(reader: ByteReader): Outcome {
   const kind = reader.byte()
@@ -253,10 +260,11 @@ function readOutcome(reader: ByteReader): Outcome {
 function readFailure(kind: number, reader: ByteReader): Exclude<Outcome, { readonly _tag: "Returned" }> {
   switch (kind) {
     case Kind.Threw:
-    case Kind.Meant: {
+    case Kind.Marked: {
       const code = decodeFrom(reader)
       if (typeof code !== "string") throw new Malformed("the error code in an outcome is not a string")
-      return { _tag: "Threw", code, data: decodeFrom(reader), ...(kind === Kind.Meant && { isMeant: true }) }
+      const threw = { _tag: "Threw", code, data: decodeFrom(reader) } as const
+      return kind === Kind.Marked ? { ...threw, isException: !isException(threw) } : threw
     }
     case Kind.Refused: {
       const reason = REFUSALS[reader.byte()]

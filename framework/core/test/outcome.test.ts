@@ -10,9 +10,9 @@ import {
   writeReturnedOutcome,
   writeThrownErrorOutcome,
   unlessMalformed,
-  markErrorAsMeant,
+  markError,
   downgradeOutcomeForOldClient,
-  withoutMeantMark,
+  withoutErrorMark,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
@@ -156,15 +156,15 @@ it("marks an error that looks like an exception, but not for earlier clients and
   const outcomeFor = (client: string): Buffer => {
     const writer = new ByteWriter()
     writeThrownErrorOutcome(writer, "CardError", null)
-    markErrorAsMeant(writer, 0)
+    markError(writer, 0)
     markOutcomeRolledBack(writer, 0)
     downgradeOutcomeForOldClient(writer, 0, client)
     return writer.take()
   }
   const [marked, earlier] = [outcomeFor("shop--rqh0_1"), outcomeFor("shop--rq00_1")]
   const threw = { _tag: "Threw", code: "CardError", data: null, isUndone: true }
-  expect([marked[1], ...decodeOutcomes(marked, 1)]).toEqual([4, { ...threw, isMeant: true }])
-  expect([earlier, withoutMeantMark(marked)].flatMap((bytes) => decodeOutcomes(bytes, 1))).toEqual([
+  expect([marked[1], ...decodeOutcomes(marked, 1)]).toEqual([4, { ...threw, isException: false }])
+  expect([earlier, withoutErrorMark(marked)].flatMap((bytes) => decodeOutcomes(bytes, 1))).toEqual([
     threw,
     threw,
   ])

@@ -82,6 +82,12 @@ const KINDS: Readonly<Record<string, ProblemKind>> = {
   },
   ActorError: { status: 409, title: "The actor refused the call" },
   IdempotencyKeyReused: { status: 409, title: "The idempotency key belongs to another call" },
+  ResultNotKept: {
+    status: 409,
+    title: "The call was executed before, but its result was too large to keep",
+    detail:
+      "An earlier request with this Idempotency-Key executed the command, and it is not executed again. Its result was over 64 KiB, and was not kept. Read the actor's state with a query.",
+  },
   CursorDiverged: {
     status: 409,
     title: "The cursor is not part of the events' history",
@@ -154,13 +160,15 @@ function detailOf(error: Error, name: string): string {
   return `${target}: ${detail}. Nothing was executed.`
 }
 
+/** Two outcomes differ from others only by their text. Replicas store it and vote on it, so it never changes. */
 function problemNameOf(error: Error, tag: string): string {
   if (tag === "Overloaded") return "callsPerSecond" in error ? "RateLimited" : tag
   if (tag === "ActorError") {
-    const { isException, isDefect } = error as ActorError // by its tag
+    const { isException, isDefect, code, data } = error as ActorError // by its tag
+    if (isDefect && code === "ResultTooLarge" && String(data).includes("is not executed again"))
+      return "ResultNotKept"
     return isException || isDefect ? "ActorFailed" : tag
   }
-  // Replicas vote on this text, so it never changes. The outcome has no other mark.
   const isReuse =
     tag === "InvalidArgument" && (error as InvalidArgument).detail.startsWith('the idempotency key "') // by its tag
   return isReuse ? "IdempotencyKeyReused" : tag

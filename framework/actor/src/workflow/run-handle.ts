@@ -60,8 +60,16 @@ export interface RunStatus {
   readonly waitsFor: ReadonlyArray<RunStep>
   /** The result of a completed run. */
   readonly result?: unknown
-  /** The error of a run that has ended otherwise. `isDefect` is set if Lockstep uses the code for a defect, unless an earlier version began the run. */
-  readonly error?: { readonly code: string; readonly data: unknown; readonly isDefect?: boolean }
+  /**
+   * The error of a run that has ended otherwise. `isDefect` and `isException` are true as in an ActorError, unless
+   * an earlier version began the run.
+   */
+  readonly error?: {
+    readonly code: string
+    readonly data: unknown
+    readonly isDefect?: boolean
+    readonly isException?: boolean
+  }
   /** The reason why the run is suspended. */
   readonly mismatch?: string
 }

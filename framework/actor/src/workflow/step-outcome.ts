@@ -9,9 +9,9 @@ import {
   encodeRefusedOutcome,
   writeThrownErrorOutcome,
   type RefusalReason,
-  looksLikeException,
-  withoutMeantMark,
+  isException,
 } from "@lockstep/core"
+import { CURRENT_WORKFLOW_RULES, type WorkflowRules } from "../execution-rules.ts"
 import { MESSAGE_BYTES_MAX } from "../messaging.ts"
 import { isActorError, writeOutcomeForError, writeOutcomeForReturnValue } from "../outcome.ts"
 import { type StepKind } from "./run-handle.ts"
@@ -22,9 +22,9 @@ import { type StepKind } from "./run-handle.ts"
 export type Settled = { readonly value: unknown } | { readonly error: unknown }
 
 /** Encodes a result or an error as an outcome. One that is too large, or not data, becomes a failure that says so. */
-export function encodeSettled(settled: Settled): Uint8Array {
+export function encodeSettled(settled: Settled, rules: WorkflowRules = CURRENT_WORKFLOW_RULES): Uint8Array {
   const writer = new ByteWriter(256)
-  if ("error" in settled) writeOutcomeForError(writer, settled.error)
+  if ("error" in settled) writeOutcomeForError(writer, settled.error, rules)
   else writeOutcomeForReturnValue(writer, settled.value)
   const bytes = limitOutcome(writer.take())
   const [outcome] = isSuccessOutcome(bytes) ? [] : decodeOutcomes(bytes, 1)
@@ -33,13 +33,18 @@ export function encodeSettled(settled: Settled): Uint8Array {
   return failureOutcome(outcome.reason, `${problem}. Return plain data, such as the fields of the object`)
 }
 
-/** Replaces an outcome that a history cannot hold with a failure. The result may go to a group of any version. */
+/** Replaces an outcome that a history cannot hold with a failure. */
 export function limitOutcome(outcome: Uint8Array): Uint8Array {
-  if (outcome.length <= MESSAGE_BYTES_MAX && !isTooLargeRefusal(outcome)) return withoutMeantMark(outcome)
+  if (outcome.length <= MESSAGE_BYTES_MAX && !isTooLargeRefusal(outcome)) return outcome
   return failureOutcome(
     "ResultTooLarge",
     `the step was executed, but its result is over the limit of ${MESSAGE_BYTES_MAX} bytes. Return a reference to the data instead`,
   )
+}
+
+/** Returns the outcome of an exception. It lacks the message, because it reaches the run's callers. */
+export function exceptionOutcome(name: string): Uint8Array {
+  return encodeSettled({ error: new ActorError({ code: name, data: null, isException: true }) })
 }
 
 export function failureOutcome(code: string, detail: string): Uint8Array {
@@ -68,7 +73,13 @@ export function decodeSettled(
   const isKept = outcome.isUndone !== true && (outcome._tag === "Threw" || KEEPS_CHANGES.has(outcome.reason))
   const isOurs = outcome._tag === "Refused" || (typeof data === "string" && travelsAsError(code, step))
   const error = withoutFrames(
-    errorOf({ code, data, tookEffect: isKept ? "yes" : "no", isDefect: isOurs && isDefect(code) }),
+    errorOf({
+      code,
+      data,
+      tookEffect: isKept ? "yes" : "no",
+      isDefect: isOurs && isDefect(code),
+      isException: outcome._tag === "Threw" && isException(outcome),
+    }),
   )
   if (isOurs) engineErrors.add(error)
   return { error: step === undefined ? error : Object.assign(error, { step }) }
@@ -93,7 +104,13 @@ const engineErrors = new WeakSet<object>()
 
 /** Returns an error of the engine itself, to be thrown into a workflow. */
 export function stepError(code: string, data: unknown): ActorError {
-  const fields = { code, data, tookEffect: "no", isDefect: code === "Nondeterminism" } as const
+  const fields = {
+    code,
+    data,
+    tookEffect: "no",
+    isDefect: code === "Nondeterminism",
+    isException: isException({ code, data }),
+  } as const
   const error = withoutFrames(errorOf(fields))
   engineErrors.add(error)
   if (code !== "Cancelled") originals.set(error, errorOf(fields))
@@ -125,11 +142,10 @@ export function isEngineError(error: unknown): boolean {
 /** Whether no code has meant the error as an answer: it is an exception, a defect, or a failure of the surroundings. */
 export function isUnexpected(error: unknown): boolean {
   if (!isActorError(error)) return true
-  const { code, data, step } = error
+  const { code, step } = error
   if (isEngineError(error)) return code !== "Cancelled"
   if (step === undefined) return false
-  // The last error of an effect travels as its name, which may be any text.
-  return error.isException || (step === "effect" && data === null) || UNEXPECTED_CODES[step].includes(code)
+  return error.isException || UNEXPECTED_CODES[step].includes(code)
 }
 
 /** Whether a call has thrown an exception or was refused. One whose result is too large, or not data, has succeeded. */
@@ -171,11 +187,12 @@ export function outcomeForParents(ending: Uint8Array): Uint8Array {
   return isUnfit ? failureOutcome(outcome.reason, outcome.detail) : ending
 }
 
-function errorOf(fields: Pick<ActorError, "code" | "data" | "tookEffect" | "isDefect">): ActorError {
+function errorOf(
+  fields: Pick<ActorError, "code" | "data" | "tookEffect" | "isDefect" | "isException">,
+): ActorError {
   const { code, data } = fields
   return new ActorError({
     ...fields,
-    isException: looksLikeException(fields),
     message: typeof data === "string" ? `${code}: ${data}` : code,
   })
 }

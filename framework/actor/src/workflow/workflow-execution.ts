@@ -534,8 +534,8 @@ export class WorkflowExecution implements ContextHost {
 
   /** Encoding runs the traps of a proxy, which are the workflow's code too. */
   #encode(settled: Settled, site = this.#site): Uint8Array {
-    const encoded = this.#guarded(site, () => encodeSettled(settled))
-    return "value" in encoded ? encoded.value : encodeSettled(encoded)
+    const encoded = this.#guarded(site, () => encodeSettled(settled, this.rules))
+    return "value" in encoded ? encoded.value : encodeSettled(encoded, this.rules)
   }
 
   /** Throws for a mistake in the workflow's code. In its body, the mistake also ends the run. */

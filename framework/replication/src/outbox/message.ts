@@ -1,5 +1,5 @@
 import { limitOutcome, type ReceivedMessage } from "@lockstep/actor"
-import { type GroupName, Malformed } from "@lockstep/core"
+import { type GroupName, Malformed, withErrorMark, withoutErrorMark } from "@lockstep/core"
 import type { Codec } from "@lockstep/core/codec"
 
 /** A call from one actor to another. */
@@ -39,7 +39,8 @@ export function replyOf(
   { type: senderType, key: senderKey, member, trace }: Pick<Message, "type" | "key" | "member" | "trace">,
   outcome: Uint8Array,
 ): Message {
-  const args = new Uint8Array(limitOutcome(outcome)) // the executor reuses its buffer
+  const limited = new Uint8Array(limitOutcome(outcome)) // the executor reuses its buffer
+  const args = withoutErrorMark(limited)
   return {
     kind: "reply",
     step: { token, step },
@@ -51,8 +52,13 @@ export function replyOf(
     args,
     trace,
     hops: 0,
-    missed: 0,
+    missed: args === limited ? 0 : 1,
   }
+}
+
+/** The mark of an error travels in `missed`, which a group of an earlier version ignores in a reply. */
+export function markedOutcomeOf({ args, missed }: Message): Uint8Array {
+  return missed === 1 ? withErrorMark(args) : args
 }
 
 /** Whether a message is so far down its chain that it may be part of a loop. */

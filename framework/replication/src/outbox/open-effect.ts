@@ -1,5 +1,5 @@
-import { type EffectPolicy, encodeSettled, failureOutcome, type WorkflowRules } from "@lockstep/actor"
-import { ActorError, type ReplicaId } from "@lockstep/core"
+import { type EffectPolicy, exceptionOutcome, failureOutcome, type WorkflowRules } from "@lockstep/actor"
+import { type ReplicaId } from "@lockstep/core"
 import {
   bytes,
   type Codec,
@@ -156,7 +156,7 @@ export function applyReport(
     if (effect.isAborted) return cancelled()
     const failed = fail(effect, report.outcome, clock)
     if (report.kind === "retry") return failed
-    return { ...failed, outcome: encodeSettled({ error: new ActorError(failed.failure.code, null) }) }
+    return { ...failed, outcome: exceptionOutcome(failed.failure.code) }
   }
   if (effect.phase === "assigned" && clock.rules.countsStartedAttempts) return start(effect, clock)
   return { ...effect, phase: "claimed", dueMs: effect.assignedMs + effect.policy.timeoutMs }

@@ -77,6 +77,11 @@ export function flowOf(
     }
 
     @Command()
+    raise(name: string): void {
+      raise(name)
+    }
+
+    @Command()
     remove(context: ActorContext): void {
       context.delete()
     }
@@ -102,6 +107,11 @@ export function flowOf(
     }
   }
   return Built
+}
+
+/** Throws an error whose name is misleading: `CardError` is a refusal, and any other an exception. */
+export function raise(name: string): never {
+  throw name === "CardError" ? new ActorError(name, null) : Object.assign(new Error("gone"), { name })
 }
 
 /** Addresses the actors of every build. */

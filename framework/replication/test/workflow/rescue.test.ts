@@ -3,7 +3,7 @@ import { ActorError, decode } from "@lockstep/core"
 import { restartObstacleOf, stepDetailsOf, successorOf } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { FlowWorld, outage, tokenOf } from "./flow-world.ts"
-import { type Body, codeOf, farNote, flowOf, type FlowOptions, near } from "./flow.ts"
+import { type Body, codeOf, farNote, flowOf, type FlowOptions, near, raise } from "./flow.ts"
 
 const SUSPEND = { onFailure: "suspend" } as const
 
@@ -31,6 +31,33 @@ const mailing: Body = function* (context) {
   context.undo(near(context).note("undone"))
   return yield* context.run("mail", outage, { attempts: 1 })
 }
+
+describe.each([
+  { code: "NoSuchKey", isException: true, state: "suspended" },
+  { code: "CardError", isException: false, state: "failed" },
+])("the error $code, despite its name,", ({ code, isException, state }) => {
+  const bodies: Record<string, Body> = {
+    workflow: () => raise(code),
+    call: function* (context) {
+      yield* near(context).raise(code)
+    },
+    effect: function* (context) {
+      yield* context.run("mail", () => raise(code), { attempts: 1 })
+    },
+  }
+
+  it.each(Object.entries(bodies))("keeps its kind if the %s throws it", (source, body) => {
+    const statusWith = (options: FlowOptions) => {
+      const world = deployed(body, options)
+      const id = world.start()
+      if (source === "effect") world.attempt("mail").end()
+      world.advance(1000)
+      return world.status(id)
+    }
+    expect(statusWith({}).error).toEqual({ code, data: null, isException })
+    expect(statusWith(SUSPEND).state).toBe(state)
+  })
+})
 
 describe('with onFailure: "suspend"', () => {
   it("an exception suspends the run until a build goes on from there, and no step repeats", () => {

@@ -10,7 +10,7 @@ import {
   SessionExpired,
   type ByteSlice,
   isDefect,
-  looksLikeException,
+  isException,
 } from "@lockstep/core"
 import type { Reads, SubmittedCall } from "@lockstep/replication"
 import type { Context } from "@opentelemetry/api"
@@ -130,15 +130,13 @@ export class PendingCall implements SubmittedCall {
   }
 }
 
-function actorErrorOf(
-  callee: ActorCallTarget,
-  { code, data, isUndone, isMeant }: Outcome & { _tag: "Threw" },
-): ActorError {
+function actorErrorOf(callee: ActorCallTarget, outcome: Outcome & { _tag: "Threw" }): ActorError {
+  const { code, data, isUndone } = outcome
   const isUnchanged = isUndone === true || callee.member.kind === "query"
   return new ActorError({
     code,
     data,
-    isException: isMeant !== true && looksLikeException({ code, data }),
+    isException: isException(outcome),
     message: `${describeCallee(callee)} ${isUnchanged ? `refused: ${code}` : `failed: ${code}. ${CHANGES_KEPT}`}`,
     tookEffect: isUndone === true ? "no" : "yes",
   })
@@ -180,7 +178,8 @@ function refusalErrorOf(
     case "Nondeterminism":
     case "AsyncCommand": {
       const isKept = isUndone !== true && reason !== "StateUnsupported" && reason !== "QueryChangedState"
-      const effect = isKept ? CHANGES_KEPT : "The actor's state is unchanged."
+      const kept = reason.startsWith("Result") ? "Its changes were kept." : CHANGES_KEPT
+      const effect = isKept ? kept : "The actor's state is unchanged."
       // Replicas of all versions vote on the detail, so only the client can adapt its wording.
       const queryDetail = detail.replace(/^the command /, "the query ")
       return new ActorError({

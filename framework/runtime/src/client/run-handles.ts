@@ -21,7 +21,7 @@ import {
   Overloaded,
   SessionExpired,
   isDefect,
-  looksLikeException,
+  isException,
 } from "@lockstep/core"
 import { awaitRun } from "@lockstep/replication"
 import type { EventSource } from "../events/event-source.ts"
@@ -192,7 +192,7 @@ function resultOf(ended: RunStatus, { type, key }: RunAddress, start: ActorMetho
     // A run that began under earlier rules has only its code.
     throw new ActorError({
       isDefect: isDefect(error.code),
-      isException: looksLikeException(error),
+      isException: isException(error),
       ...error,
       message: `${run} ${ending}. ${error.code}${detail}`,
     })

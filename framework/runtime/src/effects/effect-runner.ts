@@ -2,6 +2,7 @@ import {
   dependency,
   type EffectAttempt,
   encodeSettled,
+  exceptionOutcome,
   failureOutcome,
   type Injector,
   provide,
@@ -203,10 +204,6 @@ export function summarizeError(error: unknown): { readonly name: string; readonl
   } catch {
     return { name: "NonError", message: "the thrown value cannot be converted to a string" }
   }
-}
-
-function exceptionOutcome(name: string): Uint8Array {
-  return encodeSettled({ error: new ActorError(name, null) })
 }
 
 /** The effect has happened, so a getter that throws in its result must not cause another attempt. */

@@ -1,5 +1,5 @@
 import type { ActorMethod } from "@lockstep/actor"
-import type { Outcome } from "@lockstep/core"
+import { isException, type Outcome } from "@lockstep/core"
 import type { Attributes } from "@opentelemetry/api"
 import { ATTRIBUTES, SPANS, RPC_SYSTEM } from "./names.ts"
 
@@ -55,12 +55,9 @@ class MethodAttributes {
   }
 }
 
-/**
- * Whether an outcome stands for an exception other than an ActorError. The outcome of such an exception has only
- * its name, and `null` as its data.
- */
+/** Whether an outcome stands for an exception other than an ActorError. */
 export function isUnexpected(outcome: Outcome): boolean {
-  return outcome._tag === "Threw" && outcome.data === null && /(Error|Exception)$/.test(outcome.code)
+  return outcome._tag === "Threw" && isException(outcome)
 }
 
 export function errorTypeOf(outcome: Outcome): string | undefined {

@@ -1,5 +1,5 @@
 import { decodeSettled, formatRunId, type RunStatus, type RunStep } from "@lockstep/actor"
-import { type ActorError, isDefect } from "@lockstep/core"
+import { type ActorError, isDefect, isException } from "@lockstep/core"
 import { failureOf } from "../../outbox/failure.ts"
 import { eventsOf, noteOf, rulesOfHistory } from "./history.ts"
 import { isOpen, type Run } from "../../outbox/runs.ts"
@@ -30,11 +30,17 @@ export function runStatusOf(run: Run, group: string): RunStatus {
   return { ...status, endedMs: run.dueMs ?? 0, waitsFor: [], ...outcome }
 }
 
-/** The result has `isDefect` only if Lockstep uses the code for a defect, and the run's rules record who threw it. */
+/** A flag is absent if it is false and the code suggests the same, or if the run's rules do not record it. */
 function errorOf(run: Run, error: ActorError): NonNullable<RunStatus["error"]> {
   const { code, data } = error
-  const isKnown = isDefect(code) && rulesOfHistory(eventsOf(run.history)).separatesErrorCodes
-  return { code, data, ...(isKnown && { isDefect: error.isDefect }) }
+  const rules = rulesOfHistory(eventsOf(run.history))
+  const mayBeException = error.isException || isException({ code, data })
+  return {
+    code,
+    data,
+    ...(rules.separatesErrorCodes && isDefect(code) && { isDefect: error.isDefect }),
+    ...(rules.marksErrors && mayBeException && { isException: error.isException }),
+  }
 }
 
 /** Returns all steps of a run, in the order in which they began. */

@@ -35,8 +35,9 @@ import {
   writeReturnedOutcome,
   unlessMalformed,
   invariant,
+  withoutErrorMark,
 } from "@lockstep/core"
-import { isSameStep, type StepAddress } from "../../outbox/message.ts"
+import { isSameStep, markedOutcomeOf, type StepAddress } from "../../outbox/message.ts"
 import { type Delivery, senderStepOf } from "../../outbox/inbox.ts"
 import type { ActionOrigin, RunAction, WorkflowHooks } from "../../outbox/outbox-ports.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
@@ -155,9 +156,11 @@ export class WorkflowEngine implements WorkflowHooks {
     if (kind !== "reply" || address === undefined) return kind === "cancel"
     const { token, step } = address
     if (isProbe && keepsResult(this.#outbox.runs.get(token), step)) return true
-    const outcome = isProbe ? REPLY_LOST : message.args
+    const rules = workflowRulesOf(this.#entry.semantics)
+    const outcome = isProbe ? REPLY_LOST : rules.marksErrors ? markedOutcomeOf(message) : message.args
     const input = { _tag: "End", step, atMs: this.#entry.nowMs, outcome } as const
-    if (isOutcome(outcome)) this.#update(token, (update) => update.reply(step, outcome, message), input)
+    if (isOutcome(outcome, rules))
+      this.#update(token, (update) => update.reply(step, outcome, message), input)
     return true
   }
 
@@ -178,11 +181,13 @@ export class WorkflowEngine implements WorkflowHooks {
 
   /** Applies a voter's statements about the effects that it runs. */
   applyReports(voter: ReplicaId, reports: ReadonlyArray<EffectReport>): void {
+    const rules = workflowRulesOf(this.#entry.semantics)
     for (const report of reports) {
       const { token, step, kind, outcome } = report
       const run = this.#outbox.runs.get(token)
       const effect = run?.effects.find((one) => one.step === step)
-      if (effect?.runners.includes(voter) !== true || (kind !== "claim" && !isOutcome(outcome))) continue
+      if (effect?.runners.includes(voter) !== true || (kind !== "claim" && !isOutcome(outcome, rules)))
+        continue
       const input =
         kind === "final" ? ({ _tag: "End", step, atMs: this.#entry.nowMs, outcome } as const) : undefined
       // A failure needs no code. If it were lost, the attempt would time out after the run has resumed.
@@ -492,7 +497,8 @@ function writeStatus(writer: ByteWriter, status: RunStatus): void {
 }
 
 /** A faulty voter or a crash-model peer may send any bytes. */
-function isOutcome(bytes: Uint8Array): boolean {
+function isOutcome(bytes: Uint8Array, { marksErrors }: WorkflowRules): boolean {
+  if (!marksErrors && withoutErrorMark(bytes) !== bytes) return false
   return unlessMalformed(() => decodeSettled(bytes) && limitOutcome(bytes)) === bytes
 }
 

@@ -1,5 +1,5 @@
 import type { ActorTable } from "@lockstep/actor"
-import { type Digest, OPERATOR_SOURCE } from "@lockstep/core"
+import { type Digest, OPERATOR_SOURCE, withoutErrorMark } from "@lockstep/core"
 import { deadLetterEventsOf } from "../../messaging/dead-letter-event.ts"
 import { Relay } from "../../messaging/delivery/relay.ts"
 import {
@@ -119,7 +119,8 @@ export class StateMachineMessaging {
   handle(input: MessagingInput): boolean {
     if (input._tag === "EffectEnded" || input._tag === "EffectsClosed") {
       if (input._tag === "EffectsClosed") this.#effects.close()
-      else this.#effects.handle(this.outbox.rescuesRuns ? input : { ...input, exception: undefined })
+      else if (this.outbox.rescuesRuns) this.#effects.handle(input)
+      else this.#effects.handle({ ...input, outcome: withoutErrorMark(input.outcome), exception: undefined })
       return true
     }
     // Only a poll discards copies, so a replica that may not vote must not collect any.
