@@ -3,6 +3,7 @@ import "./node-version.ts"
 import { enableInstanceofAcrossPackageCopies } from "@lockstep/core"
 import { InvalidJson, InvalidSession, UnknownTarget } from "@lockstep/runtime/dynamic"
 
+export { withTraceContext } from "@lockstep/runtime"
 export {
   type ActorDeclaration,
   type Api,

@@ -84,7 +84,11 @@ export type {
 } from "./reports/outbox-query.ts"
 export type { PartitionReport, ReplicaReport } from "./reports/replica-report.ts"
 export { DEV_SERVER_NAME, resolveDefaultGroup } from "./telemetry/traces/dev-server.ts"
-export { type NonOpenTelemetrySpan, withNonOpenTelemetryParentSpan } from "./telemetry/traces/foreign-span.ts"
+export {
+  type NonOpenTelemetrySpan,
+  withNonOpenTelemetryParentSpan,
+  withTraceContext,
+} from "./telemetry/traces/foreign-span.ts"
 export { allowTelemetryInCommands } from "./telemetry/traces/in-commands.ts"
 export { isPeerSubjectOf } from "./transport/peer-channel.ts"
 export { PEER_REPORT_TIMEOUT_MS, subscribeToPeerReports } from "./transport/reports.ts"

@@ -31,7 +31,15 @@ export function withNonOpenTelemetryParentSpan<Result>(
   const active = context.active()
   // If the span is already active, keep the active context, which may carry more information.
   if (!isSpanContextValid(span) || trace.getSpanContext(active)?.spanId === spanId) return run()
-  const parent = trace.setSpanContext(active, span)
+  return withTraceContext(trace.setSpanContext(active, span), run)
+}
+
+/**
+ * Calls `run`, and makes `parent` the trace context of its actor calls. Unlike OpenTelemetry's `context.with`, it
+ * needs no SDK. So a server that records no spans can still pass its callers' context on to the replicas.
+ */
+export function withTraceContext<Result>(parent: Context, run: () => Result): Result {
+  isUsed = true
   return context.with(parent, () => {
     if (context.active() === parent) return run()
     fallbackStorage ??= new AsyncLocalStorage()
@@ -39,7 +47,7 @@ export function withNonOpenTelemetryParentSpan<Result>(
   })
 }
 
-/** Whether {@link withNonOpenTelemetryParentSpan} has ever been called in this process. */
+/** Whether a parent has ever been set by the functions above in this process. */
 export function hasSeenNonOpenTelemetrySpan(): boolean {
   return isUsed
 }
@@ -55,7 +63,7 @@ export function callerTraceContext(): Context {
 }
 
 /**
- * Carries the trace context set by `withNonOpenTelemetryParentSpan` across asynchronous calls. Used only if
+ * Carries the trace context set by `withTraceContext` across asynchronous calls. Used only if
  * no OpenTelemetry context manager is registered.
  */
 let fallbackStorage: AsyncLocalStorage<Context> | undefined
