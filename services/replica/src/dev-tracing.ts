@@ -5,11 +5,9 @@ import {
   context,
   createContextKey,
   type HrTime,
-  type ProxyTracerProvider,
   ROOT_CONTEXT,
   trace,
   TraceFlags,
-  type TracerProvider as ApiTracerProvider,
 } from "@opentelemetry/api"
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks"
 import {
@@ -19,6 +17,7 @@ import {
   type SpanProcessor,
   TracerProvider,
 } from "@opentelemetry/sdk-trace"
+import { addProcessor, registeredProvider } from "./tracer-provider.ts"
 
 /** The settings of one process's spans under `lockstep dev`. */
 export interface DevTracingOptions {
@@ -66,22 +65,6 @@ export function sendSpansToDev(options: DevTracingOptions): DevTracing {
       return sender.shutdown()
     },
   }
-}
-
-function registeredProvider(): ApiTracerProvider | undefined {
-  // Another copy of the API may have registered the proxy, so `instanceof` cannot recognise it.
-  const proxy: ApiTracerProvider & Partial<ProxyTracerProvider> = trace.getTracerProvider()
-  if (proxy.getDelegate === undefined) return proxy
-  return proxy.getDelegateTracer?.("lockstep") === undefined ? undefined : proxy.getDelegate()
-}
-
-/** The SDK has no public way to add a processor to those that it configures from the environment. */
-function addProcessor(provider: ApiTracerProvider, processor: SpanProcessor): boolean {
-  const processors: unknown = Reflect.get(
-    new Object(Reflect.get(provider, "_activeSpanProcessor")),
-    "_spanProcessors",
-  )
-  return Array.isArray(processors) && processors.push(processor) > 0
 }
 
 /** Limits the rate of spans that have no parent in this process. Their descendants share their fate. */

@@ -13,6 +13,7 @@ import { DevChannel } from "./dev-channel.ts"
 import { serveHealth } from "./health.ts"
 import { loginOptionsOf } from "./login.ts"
 import { JsonLog } from "./json-log.ts"
+import { withOutgoingHttpTraced } from "./outgoing-http.ts"
 import { ReplicaState } from "./state.ts"
 import { EventThrottle } from "./event-throttle.ts"
 import { importActorsModule } from "./release.ts"
@@ -28,13 +29,16 @@ const program = Effect.gen(function* () {
   const { secrets, secretsDir = "." } = config
   if (secrets !== undefined)
     yield* Effect.try({ try: () => loadSecrets(secretsDir, secrets), catch: asError })
-  yield* Effect.acquireRelease(
+  const telemetry = yield* Effect.acquireRelease(
     Effect.tryPromise({ try: () => startTelemetry(process.env, config), catch: asError }),
-    (telemetry) =>
-      Effect.promise(async () => telemetry && waitAtMost(EXPORT_TIMEOUT_MS, telemetry.shutdown())),
+    (started) => Effect.promise(async () => started && waitAtMost(EXPORT_TIMEOUT_MS, started.shutdown())),
   )
-  guardProcess() // before loading the classes, so that globals they capture are guarded too
-  const actors = yield* Effect.tryPromise({ try: () => loadActors(config.module), catch: asError })
+  const isTraced = telemetry !== undefined || dev !== undefined
+  const loadModule = (): Promise<ReadonlyArray<ActorClass>> => loadActors(config.module)
+  const actors = yield* Effect.tryPromise({
+    try: () => (isTraced ? withOutgoingHttpTraced(loadModule) : loadModule()),
+    catch: asError,
+  })
   const tracing = yield* Effect.acquireRelease(
     Effect.tryPromise({ try: () => startDevTracing(process.env), catch: asError }),
     (started) => Effect.promise(async () => started && waitAtMost(EXPORT_TIMEOUT_MS, started.shutdown())),
@@ -138,6 +142,7 @@ function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): 
 }
 
 async function loadActors(module: string): Promise<ReadonlyArray<ActorClass>> {
+  guardProcess() // before loading the classes, so that globals they capture are guarded too
   const file = resolve(module)
   if (!existsSync(file)) throw new Error(`Module ${file} (LOCKSTEP_MODULE) does not exist.`)
   const { actors } = await load(file)

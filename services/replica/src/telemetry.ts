@@ -1,39 +1,39 @@
-import { createHash } from "node:crypto"
-import { hostname } from "node:os"
-import type { ReplicaConfig } from "./config.ts"
 import type { DevTracing } from "./dev-tracing.ts"
-
-/** The process that exports telemetry. A gateway has no `replica`. */
-type ReplicaIdentity = Pick<ReplicaConfig, "servers" | "group"> & { readonly replica?: string }
-
-/** Handle for flushing and stopping the telemetry exporters at exit. */
-export interface Telemetry {
-  shutdown(): Promise<void>
-}
+import type { Exporter, Telemetry } from "./sdk.ts"
 
 /**
- * Starts exporting spans and metrics if the standard OpenTelemetry environment variables configure an
- * exporter. Otherwise the SDK is not loaded. A replica does not sample traces itself: it records spans for a
- * call only if the caller's trace is sampled.
+ * Starts exporting spans, metrics and log records if OpenTelemetry's variables in `env` configure an exporter.
+ * Otherwise the SDK is not loaded. A replica records spans for a call only if the caller's trace is sampled.
  */
 export async function startTelemetry(
   env: NodeJS.ProcessEnv,
-  identity: ReplicaIdentity,
+  exporter: Exporter,
 ): Promise<Telemetry | undefined> {
-  const isWanted = [
-    env["OTEL_EXPORTER_OTLP_ENDPOINT"],
-    env["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"],
-    env["OTEL_EXPORTER_OTLP_METRICS_ENDPOINT"],
-    env["OTEL_TRACES_EXPORTER"],
-    env["OTEL_METRICS_EXPORTER"],
-  ].some((value) => value !== undefined && value !== "" && value !== "none")
-  if (!isWanted || env["OTEL_SDK_DISABLED"] === "true") return undefined
-  env["OTEL_SERVICE_NAME"] ??= "lockstep-replica"
-  env["OTEL_RESOURCE_ATTRIBUTES"] = resourceAttributesOf(identity, env["OTEL_RESOURCE_ATTRIBUTES"])
-  const { NodeSDK } = await loadSdk()
-  const sdk = new NodeSDK()
-  sdk.start()
-  return sdk
+  const variables = otelVariablesOf(env)
+  if (!isExportWanted(variables)) return undefined
+  const { startSdk } = await import("./sdk.ts")
+  return startSdk(variables, exporter)
+}
+
+const CASELESS = /_(EXPORTER|PROTOCOL|PROPAGATORS|SAMPLER|COMPRESSION|DISABLED|DETECTORS|INSTRUMENTATIONS)$/
+
+/** Returns the `OTEL_*` variables. By their specification, an empty one is unset, and a choice may have any case. */
+export function otelVariablesOf(env: NodeJS.ProcessEnv): Readonly<Record<string, string>> {
+  return Object.fromEntries(
+    Object.entries(env)
+      .filter(([name, value = ""]) => name.startsWith("OTEL_") && value.trim() !== "")
+      .map(([name, value = ""]) => [name, CASELESS.test(name) ? value.trim().toLowerCase() : value]),
+  )
+}
+
+export function isExportWanted(variables: Readonly<Record<string, string>>): boolean {
+  if (variables["OTEL_SDK_DISABLED"] === "true") return false
+  if ("OTEL_CONFIG_FILE" in variables || "OTEL_EXPORTER_OTLP_ENDPOINT" in variables) return true
+  return ["TRACES", "METRICS", "LOGS"].some(
+    (signal) =>
+      `OTEL_EXPORTER_OTLP_${signal}_ENDPOINT` in variables ||
+      (variables[`OTEL_${signal}_EXPORTER`] ?? "none") !== "none",
+  )
 }
 
 /** Follows the calls that clients trace, with room for their messages. */
@@ -48,32 +48,4 @@ export async function startDevTracing(env: NodeJS.ProcessEnv): Promise<DevTracin
   if (url === undefined) return undefined
   const { sendSpansToDev } = await import("./dev-tracing.ts")
   return sendSpansToDev({ url, service: "lockstep-replica", callsPerSecond: DEV_CALLS_PER_SECOND })
-}
-
-/**
- * Adds the replica's name and instance id to the operator's resource attributes, unless these set them. The id
- * survives a restart. Its last part separates projects that use the same names on other servers or machines.
- */
-export function resourceAttributesOf({ servers, group, replica }: ReplicaIdentity, stated = ""): string {
-  const place = createHash("sha256")
-    .update([hostname(), ...servers.toSorted()].join())
-    .digest("hex")
-  const defaults = {
-    "service.instance.id": `${group}/${replica ?? "gateway"}/${place.slice(0, 8)}`,
-    ...(replica !== undefined && { "lockstep.replica": replica }),
-  }
-  const added = Object.entries(defaults).filter(([name]) => !stated.includes(`${name}=`))
-  return [stated, ...added.map((pair) => pair.join("="))].filter(Boolean).join(",")
-}
-
-/** Imports the OpenTelemetry SDK. The SDK is large, so only users who export telemetry install it. */
-async function loadSdk(): Promise<typeof import("@opentelemetry/sdk-node")> {
-  try {
-    return await import("@opentelemetry/sdk-node")
-  } catch (cause) {
-    throw new Error(
-      `An OpenTelemetry exporter is configured, but the SDK cannot be loaded. Run "npm install @opentelemetry/sdk-node" next to lockstep, or set OTEL_SDK_DISABLED=true.`,
-      { cause },
-    )
-  }
 }

@@ -10,6 +10,13 @@ import { findPackage } from "./packages.ts"
 
 export const TELEMETRY_SDK = "@opentelemetry/sdk-node"
 
+/** The optional packages that a release with telemetry contains, if the project has installed them. */
+const TELEMETRY_PACKAGES = [
+  TELEMETRY_SDK,
+  "@opentelemetry/instrumentation-http",
+  "@opentelemetry/instrumentation-undici",
+]
+
 /** The optional parts of Lockstep that a release needs. */
 export interface FrameworkParts {
   /** Entry points besides the main one, such as `yjs` for `lockstep/yjs`. */
@@ -29,12 +36,15 @@ export function isTelemetrySdkInstalled(): boolean {
  * with all dependencies bundled. The result is cached in the `node_modules` of the project at `folder`.
  */
 export async function bundleFramework(parts: FrameworkParts, folder: string): Promise<FileSet> {
+  const omitted = TELEMETRY_PACKAGES.filter(
+    (name) => !parts.hasTelemetry || findPackage(name, PACKAGE_FOLDER) === undefined,
+  )
   const key = createHash("sha256")
-    .update(JSON.stringify([PACKAGE_FOLDER, parts]))
+    .update(JSON.stringify([PACKAGE_FOLDER, parts, omitted]))
     .digest("hex")
     .slice(0, 16)
   const cache = cacheFileOf(folder, key)
-  const bundled = readCache(cache) ?? writeCache(cache, await bundle(parts))
+  const bundled = readCache(cache) ?? writeCache(cache, await bundle(parts, omitted))
   const { version } = JSON.parse(readFileSync(join(PACKAGE_FOLDER, "package.json"), "utf8")) as {
     version: string
   } // our package.json
@@ -64,7 +74,7 @@ interface Bundled {
 /** The first statement of a release's replica program. The replica reports the variable in its status. */
 const RELEASE_ID_STATEMENT = `process.env.LOCKSTEP_RELEASE = process.getBuiltinModule("node:module").createRequire(import.meta.url)("../../../release.json").id;`
 
-async function bundle({ entryPoints, hasTelemetry }: FrameworkParts): Promise<Bundled> {
+async function bundle({ entryPoints }: FrameworkParts, omitted: ReadonlyArray<string>): Promise<Bundled> {
   const sources = new Set([fileURLToPath(import.meta.url)])
   const { output } = await build({
     cwd: PACKAGE_FOLDER,
@@ -80,7 +90,7 @@ async function bundle({ entryPoints, hasTelemetry }: FrameworkParts): Promise<Bu
     tsconfig: false,
     plugins: [inlineConsoleFiles],
     // Only `dev` and `build` load the bundler. The application brings Yjs.
-    external: [/^rolldown(\/|$)/, "yjs", ...(hasTelemetry ? [] : [TELEMETRY_SDK])],
+    external: [/^rolldown(\/|$)/, "yjs", ...omitted],
     experimental: { attachDebugInfo: "none" },
     write: false,
     output: {

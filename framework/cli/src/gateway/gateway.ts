@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { type GatewayServer, serveGateway } from "@lockstep/gateway"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { JsonLog } from "@lockstep/replica-service/json-log"
-import { startTelemetry } from "@lockstep/replica-service/telemetry"
+import { otelVariablesOf, startTelemetry } from "@lockstep/replica-service/telemetry"
 import { listenAddressOf, withGateway } from "../manifest/gateway.ts"
 import { readManifest } from "../manifest/read.ts"
 import { shutdownSignal } from "../subcommand.ts"
@@ -29,9 +29,8 @@ export async function runGatewayCommand(flags: GatewayFlags): Promise<void> {
   const settings = settingsOf(flags)
   const { servers, group = "main" } = settings.serve.connect
   const log = new JsonLog(process.stdout)
-  if (settings.telemetry !== undefined) process.env["OTEL_EXPORTER_OTLP_ENDPOINT"] ??= settings.telemetry
-  process.env["OTEL_SERVICE_NAME"] ??= "lockstep-gateway"
-  const telemetry = await startTelemetry(process.env, { servers: [servers].flat(), group })
+  const variables = { OTEL_EXPORTER_OTLP_ENDPOINT: settings.telemetry, ...otelVariablesOf(process.env) }
+  const telemetry = await startTelemetry(variables, { servers: [servers].flat(), group })
   const server = await listen(settings, log)
   const callers = settings.serve.callers.map(({ name }) => name)
   log.write({ event: "started", url: server.url, group, callers, pid: process.pid })
