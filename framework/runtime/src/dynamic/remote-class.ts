@@ -35,10 +35,6 @@ export interface CallOptions {
   readonly session?: string | undefined
   /** The W3C trace context of the call's parent. It needs no OpenTelemetry SDK. An invalid one is ignored. */
   readonly traceparent?: string | undefined
-  /** The W3C `tracestate` that goes with `traceparent`. Up to 512 characters travel. */
-  readonly tracestate?: string | undefined
-  /** The W3C `baggage` that goes with `traceparent`. Only the entries that the client's `baggage` option names travel. */
-  readonly baggage?: string | undefined
 }
 
 /** The result of {@link DynamicClient.call}. */
