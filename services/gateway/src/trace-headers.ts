@@ -16,12 +16,17 @@ export function extractTraceContext(base: Context, headers: Headers): Context {
   const isRegistered = propagation.fields().length > 0
   if (!isRegistered && (!headers.has("traceparent") || isPropagationOff())) return base
   const extracted = (isRegistered ? propagation : W3C).extract(base, headers, GETTER)
-  const [parent, header] = [trace.getSpanContext(extracted), headers.get("tracestate")]
-  if (header === null || parent?.traceState === undefined) return extracted
-  const { traceState: _, ...ids } = parent
-  const traceState = parseTracestate(header)
-  return trace.setSpanContext(extracted, traceState === undefined ? ids : { ...ids, traceState })
+  const parent = trace.getSpanContext(extracted)
+  if (parent === undefined || parent === trace.getSpanContext(base)) return extracted
+  const { traceState: read, ...ids } = parent
+  const header = headers.get("tracestate")
+  const traceState = read === undefined || header === null ? read : parseTracestate(header)
+  const traceFlags = ids.traceFlags & KNOWN_FLAGS
+  return trace.setSpanContext(extracted, { ...ids, traceFlags, ...(traceState && { traceState }) })
 }
+
+/** "Sampled" and "random". The other flags must not be passed on. */
+const KNOWN_FLAGS = 0b11
 
 const W3C = new CompositePropagator({
   propagators: [new W3CTraceContextPropagator(), new W3CBaggagePropagator()],
