@@ -15,6 +15,8 @@ const PACKAGES = {
   chromium: "chromium",
   wget: "wget",
   prlimit: "util-linux",
+  "/usr/sbin/nginx": "nginx",
+  "/usr/sbin/haproxy": "haproxy",
 }
 /** The Python packages of each virtual environment. Each package has a program of its own name. */
 const ENVIRONMENTS = {
@@ -31,7 +33,9 @@ installPythonPackages()
 installActionlint()
 
 function installDebianPackages() {
-  const missing = Object.entries(PACKAGES).filter(([program]) => !succeeds(program, "--version"))
+  const missing = Object.entries(PACKAGES).filter(
+    ([program]) => !succeeds(program, "--version") && !succeeds(program, "-v"),
+  )
   if (missing.length === 0) return
   const names = missing.map(([, name]) => name)
   report(

@@ -9,6 +9,7 @@ import { inheritsDecorator, type MethodMetadata, ownMethodMetadata } from "./met
 import { readMigrations } from "./migration.ts"
 import { OUTBOX_CLASS } from "./outbox-class.ts"
 import { findPrivateField } from "./private-field.ts"
+import { requestOptionsOf } from "./http-request.ts"
 import { findUnserializableClassName } from "./rehydrate.ts"
 import { encodedStateOf } from "./row.ts"
 import { asWorkflow, checkWorkflow } from "./workflow/workflow-method.ts"
@@ -306,7 +307,7 @@ function readMember(
       "Rename the method",
     )
   const { args, returns, allow } = recorded.options
-  checkMethodOptions(recorded.options, fail)
+  checkMethodOptions(recorded, fail)
   const signature = readParameters(at, name, implementation.length, args?.length, fail)
   const last = args?.length ?? signature.parameters - 1
   const isPrimitive = last < 0 || signature.hints[last] !== undefined
@@ -328,7 +329,7 @@ function readMember(
 }
 
 function checkMethodOptions(
-  { args, returns, allow }: MethodMetadata["options"],
+  { kind, options: { args, returns, allow } }: MethodMetadata,
   fail: (problem: string, remedy: string) => never,
 ): void {
   if (allow !== undefined && !(Array.isArray(allow) && allow.every((caller) => typeof caller === "string")))
@@ -343,6 +344,11 @@ function checkMethodOptions(
         "Use a schema library that implements Standard Schema, such as Zod. Wrap an Effect schema in Schema.toStandardSchemaV1(…)",
       )
   for (const [i, schema] of (args ?? []).entries()) {
+    if (requestOptionsOf(schema) !== undefined && (kind === "query" || args?.length !== 1))
+      fail(
+        "an HttpRequest must be the only argument of a command or workflow",
+        "Use @Command() or @Workflow(), and read other values from the request or the actor's key",
+      )
     const wanted = findUnserializableClassName(schema)
     if (wanted !== undefined)
       fail(

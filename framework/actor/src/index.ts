@@ -48,6 +48,7 @@ export {
   guardProcess,
   Nondeterminism,
 } from "./guard.ts"
+export { HttpRequest, type HttpRequestOptions, requestOptionsOf } from "./http-request.ts"
 export { checkIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
 export { Injector } from "./injector.ts"
 export type { UncaughtError } from "./invoker.ts"
@@ -100,7 +101,7 @@ export {
 export { OUTBOX_CLASS } from "./outbox-class.ts"
 export { RESULT_BYTES_MAX } from "./outcome.ts"
 export { mainGlobal } from "./realm.ts"
-export { callMethod } from "./rehydrate.ts"
+export { callMethod, rebuildInstanceFromPlainData } from "./rehydrate.ts"
 export { ACTOR_ROW_PREFIX, actorRowId, actorRowIdPrefix, parseActorRowId } from "./row-id.ts"
 export {
   checkRowVersion,

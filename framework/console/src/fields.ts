@@ -46,15 +46,19 @@ export function argumentsOfForm({ parameters, target }: ApiMethod, form: URLSear
   const entries = parameters.flatMap((parameter, index): Array<[string, Json]> => {
     const { name, schema, isOptional } = parameter
     const [text, tag] = [form.get(`argument-${index}`) ?? "", tagOf(schema)]
-    if (text === "" && (isOptional || schema["type"] !== "string")) return []
+    if (text === "" && (isOptional || !takesEmptyText(schema))) return []
     try {
       if (choicesOf(schema) !== undefined) return [[name, parseJson(text)]]
-      return [[name, tag === undefined ? jsonFromText(parameter, text) : { [tag]: text.trim() }]]
+      return [[name, jsonFromText(parameter, tag === undefined ? text : text.trim())]]
     } catch (cause) {
       throw cause instanceof InvalidJson ? new InvalidJson({ target, path: name }, cause.problem) : cause
     }
   })
   return Object.fromEntries(entries)
+}
+
+function takesEmptyText(schema: JsonSchema): boolean {
+  return schema["type"] === "string" || tagOf(schema) === "$bytes" || variantsOf(schema).some(takesEmptyText)
 }
 
 /** Returns the parameters as TypeScript would write them. */

@@ -28,6 +28,8 @@ export {
   type KeyPage,
   type KeyPageOptions,
   parseJson,
+  stringifyJson,
+  textSchemaOf,
   toJson,
   type ToJsonOptions,
   UnknownTarget,

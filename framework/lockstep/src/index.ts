@@ -41,6 +41,8 @@ export {
   type Determinism,
   type Duration,
   guardProcess,
+  HttpRequest,
+  type HttpRequestOptions,
   type InjectionToken,
   type MessageSender,
   Nondeterminism,

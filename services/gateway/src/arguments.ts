@@ -1,32 +1,43 @@
-import {
-  type ApiMethod,
-  argumentsFromJson,
-  InvalidJson,
-  type Json,
-  jsonFromText,
-  parseJson,
-} from "lockstep/dynamic"
-import { checkDepth, readBody } from "./body.ts"
+import type { HttpRequestOptions } from "lockstep"
+import { type ApiMethod, argumentsFromJson, InvalidJson, type Json, parseJson } from "lockstep/dynamic"
+import { checkDepth, readBody, readWholeBody } from "./body.ts"
 import type { Exchange } from "./exchange.ts"
 import { Refusal } from "./problem.ts"
-import { queryOf } from "./query.ts"
+import { queryFormOf } from "./query-form.ts"
+import { queryListsOf } from "./query.ts"
 
 /** Reads and checks the arguments of a call. */
 export async function readArguments(exchange: Exchange, method: ApiMethod): Promise<Array<unknown>> {
+  if (method.request !== undefined) return [await readRequest(exchange, method.request)]
   const { request, limits } = exchange
   const body = request.method === "POST" ? await readBody(request, limits.bodyBytesMax) : ""
   return argumentsFromJson(method, argumentsOf(exchange, method, body))
 }
 
+/** Returns the fields of an `HttpRequest`. The query string is left to `authorize`, because it may hold a secret. */
+async function readRequest(
+  { request, limits }: Exchange,
+  options: Required<HttpRequestOptions>,
+): Promise<object> {
+  const headers = options.headers
+    .map((name) => [name, request.headers.get(name)])
+    .filter(([, text]) => text !== null)
+  return { body: await readWholeBody(request, options.body, limits), headers: Object.fromEntries(headers) }
+}
+
 /** Returns the JSON form of the arguments, from the body or from the query string. */
-function argumentsOf({ request, limits }: Exchange, method: ApiMethod, body: string): Json | undefined {
-  const query = queryOf(request.url)
+function argumentsOf({ request, limits }: Exchange, method: ApiMethod, body: string): Json {
+  const query = queryListsOf(request.url)
   if (body.trim() === "") {
-    if (query.size === 0) return undefined
-    const entries = Array.from(query, ([name, text]) => [
+    const entries = Array.from(query, ([name, texts]) => [
       name,
-      argumentOf(method, name, text, limits.depthMax),
+      argumentOf(method, name, texts, limits.depthMax),
     ])
+    // A POST that has lost its body must not pass for one with null or an empty array.
+    for (const parameter of request.method === "POST" ? [] : (method.parameters ?? [])) {
+      const omitted = query.has(parameter.name) ? undefined : queryFormOf(parameter).omitted
+      if (omitted !== undefined) entries.push([parameter.name, omitted])
+    }
     return Object.fromEntries(entries)
   }
   if (query.size > 0)
@@ -44,12 +55,11 @@ function argumentsOf({ request, limits }: Exchange, method: ApiMethod, body: str
   }
 }
 
-function argumentOf(method: ApiMethod, name: string, text: string, depthMax: number): Json {
+function argumentOf(method: ApiMethod, name: string, texts: ReadonlyArray<string>, depthMax: number): Json {
   const parameter = method.parameters?.find((one) => one.name === name)
-  if (parameter === undefined && method.parameters !== undefined) return text // refused with the known names
-  if (parameter?.schema["type"] !== "string") checkDepth(text, depthMax)
+  if (parameter === undefined && method.parameters !== undefined) return null // refused with the known names
   try {
-    return jsonFromText(parameter, text)
+    return queryFormOf(parameter ?? { name, schema: {}, isOptional: false }).read(texts, depthMax)
   } catch (cause) {
     throw cause instanceof InvalidJson
       ? new InvalidJson({ target: method.target, path: name }, cause.problem)

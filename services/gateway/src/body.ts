@@ -1,8 +1,41 @@
 import { gunzipSync } from "node:zlib"
+import type { HttpRequestOptions } from "lockstep"
+import type { GatewayLimits } from "./options.ts"
 import { quote, Refusal } from "./problem.ts"
 
-/** Returns a request's body as text. Stops reading as soon as the body exceeds `bytesMax`. */
+/** Returns a request's body as the text of JSON. */
 export async function readBody(request: Request, bytesMax: number): Promise<string> {
+  const bytes = await readBytes(request, bytesMax)
+  return bytes.length === 0 ? "" : decodeText(bytes, charsetOf(request.headers.get("content-type")))
+}
+
+export const FORM_TYPE = "application/x-www-form-urlencoded"
+
+/** Returns a request's body unchanged, after checking that it is of this kind. */
+export async function readWholeBody(
+  request: Request,
+  kind: HttpRequestOptions["body"],
+  limits: GatewayLimits,
+): Promise<Uint8Array> {
+  const type = request.headers.get("content-type")
+  const bytes = await readBytes(request, limits.bodyBytesMax)
+  if (kind === "form" && type !== null && type.split(";")[0]?.trim().toLowerCase() !== FORM_TYPE)
+    throw new Refusal("UnsupportedBody", `The body must be ${FORM_TYPE}, not ${quote(type)}.`)
+  if (kind !== "json") return bytes
+  checkJsonType(type ?? "")
+  let text: string
+  try {
+    text = UTF_8.decode(bytes)
+    JSON.parse(text)
+  } catch {
+    throw new Refusal("InvalidRequest", "The body is not valid JSON in UTF-8.")
+  }
+  checkDepth(text, limits.depthMax)
+  return bytes
+}
+
+/** Returns the decompressed body. Stops reading as soon as the body exceeds `bytesMax`. */
+async function readBytes(request: Request, bytesMax: number): Promise<Uint8Array> {
   const { headers } = request
   const length = headers.get("content-length")
   if (Number(length) > bytesMax) throw tooLarge(bytesMax)
@@ -15,12 +48,10 @@ export async function readBody(request: Request, bytesMax: number): Promise<stri
     throw new Refusal("InvalidRequest", "The body ended early, or other middleware has read it.")
   }
   if (bytes.length > bytesMax) throw tooLarge(bytesMax)
-  if (bytes.length === 0) return ""
-  const charset = charsetOf(headers.get("content-type"))
-  return decodeText(decompress(bytes, headers.get("content-encoding"), bytesMax), charset)
+  return bytes.length === 0 ? bytes : decompress(bytes, headers.get("content-encoding"), bytesMax)
 }
 
-/** Throws if JSON text nests deeper than `depthMax`. Runs before the text is parsed. */
+/** Throws if JSON text nests deeper than `depthMax`. */
 export function checkDepth(text: string, depthMax: number): void {
   if (text.length <= depthMax) return
   let [depth, isInString] = [0, false]
@@ -53,9 +84,13 @@ const ACCEPTED_TYPE =
 
 function charsetOf(contentType: string | null): string | undefined {
   if (contentType === null || contentType === "application/json") return undefined
+  checkJsonType(contentType)
+  return /;\s*charset\s*=\s*"?([^";\s]+)/i.exec(contentType)?.[1]
+}
+
+function checkJsonType(contentType: string): void {
   if (!ACCEPTED_TYPE.test(contentType))
     throw new Refusal("UnsupportedBody", `The body must be application/json, not ${quote(contentType)}.`)
-  return /;\s*charset\s*=\s*"?([^";\s]+)/i.exec(contentType)?.[1]
 }
 
 function decompress(bytes: Uint8Array, encoding: string | null, bytesMax: number): Uint8Array {

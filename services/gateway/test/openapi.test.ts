@@ -82,12 +82,13 @@ it("describes runs only if a caller can start one, with links and the results' s
     A: [workflowOf("buy", { type: "string" }), workflowOf("ship", NOTHING), inner],
   })
   const { responses } = paths["/actors/A/{key}/buy"].post
-  expect(Object.keys(responses).filter((status) => status < "300")).toEqual(["202"])
+  expect(Object.keys(responses).filter((status) => status < "300")).toEqual(["200", "202"])
   expect(responses[202].links).toMatchObject({
     status: { operationId: paths["/runs/{id}"].get.operationId },
     cancel: { operationId: paths["/runs/{id}/cancel"].post.operationId },
   })
   expect(components.schemas).toMatchObject({
+    ABuyEndedRun: { properties: { result: { $ref: "#/components/schemas/ABuyResult" }, statusUrl: {} } },
     ABuyResult: { type: "string" },
     RunStatus: { properties: { result: { anyOf: [{ $ref: "#/components/schemas/ABuyResult" }] } } },
   })

@@ -1,4 +1,5 @@
 import type { StandardSchemaV1 } from "@standard-schema/spec"
+import { requestOptionsOf } from "../http-request.ts"
 import {
   runCustomSchemaCheck,
   type SchemaCheckSkippedCallback,
@@ -23,6 +24,7 @@ export function validatorOf(schema: StandardSchemaV1, onSkip: SchemaCheckSkipped
     gaps,
   })
   const whole = checking((value) => standard.validate(value))
+  if (requestOptionsOf(schema) !== undefined) return whole
   if (isEffect(schema)) {
     const encoded = [...nodesOf(schema.ast)].filter((node) => Array.isArray(node["encoding"]))
     if (encoded.length === 0) return whole

@@ -13,6 +13,7 @@ import {
   type Json,
   jsonFromText,
   parseJson,
+  stringifyJson,
   tagOf,
   toJson,
 } from "@lockstep/runtime/dynamic"
@@ -74,7 +75,7 @@ function printResult(
   { result, ...others }: CallResult & { readonly run?: string },
   { json }: CallFlags,
 ): void {
-  if (json) print(printableJson({ result: toJson(result), ...others }))
+  if (json) print(printableLines(stringifyJson({ result: toJson(result), ...others })))
   else if (result === undefined) printStderr("Done. The method returned nothing.")
   else print(textOf(result))
 }
@@ -115,14 +116,13 @@ function bodyOf({ parameters }: ApiMethod, { body, values }: CallFlags): Json {
   return body === undefined ? values.map((text, i) => jsonOfArgument(parameters?.[i], text)) : parseJson(body)
 }
 
-/** Like `jsonFromText`, but a bigint or a date needs no tag if the parameter takes nothing else. */
+/** Like `jsonFromText`, but also reads `12n` as a bigint, and a day as a date. */
 function jsonOfArgument(parameter: ApiParameter | undefined, text: string): Json {
   const schema = parameter?.schema ?? {}
   const [only, ...others] = (alternativesOf(schema) ?? [schema]).filter(({ type }) => type !== "null")
   const tag = only === undefined || others.length > 0 ? undefined : tagOf(only)
   if (tag === "$bigint" && /^-?\d+n?$/.test(text)) return { $bigint: String(BigInt(text.replace("n", ""))) }
-  if (tag === "$date" && /^\d{4}-/.test(text))
-    return { $date: /^[\d-]+$/.test(text) ? `${text}T00:00:00Z` : text }
+  if (tag === "$date" && /^\d{4}-[\d-]+$/.test(text)) return { $date: `${text}T00:00:00Z` }
   return jsonFromText(parameter, text)
 }
 

@@ -7,7 +7,7 @@ import { changedFieldsOf, checkActorKey, type OperatorCall, type ReadState } fro
 import { ActorError, decodeState, encode, encodeState, InvalidArgument, LockstepError } from "@lockstep/core"
 import { Failure } from "@lockstep/operator/text"
 import { executorsOf } from "@lockstep/replication"
-import { isJsonObject, parseJson } from "@lockstep/runtime/dynamic"
+import { isJsonObject, parseJson, stringifyJson } from "@lockstep/runtime/dynamic"
 import { announceTarget } from "../deployment/address.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { printable, printEscaped } from "../terminal.ts"
@@ -159,7 +159,7 @@ class Editor {
     if (!program)
       throw new BadValue("there is no field=value, and neither $VISUAL nor $EDITOR names an editor")
     const file = (this.#file = join(mkdtempSync(join(tmpdir(), "lockstep-edit-")), "actor.json"))
-    writeFileSync(file, `${JSON.stringify(jsonOfFields(fields), undefined, 2)}\n`)
+    writeFileSync(file, `${stringifyJson(jsonOfFields(fields), 2)}\n`)
     const [code] = await once(spawn(`${program} "${file}"`, { shell: true, stdio: "inherit" }), "exit")
     if (code !== 0) throw new BadValue(`the editor ${program} has failed`)
     const json = readingJson("the file", () => parseJson(readFileSync(file, "utf8").trim()))

@@ -1,6 +1,7 @@
 import { existsSync } from "node:fs"
 import { Failure, formatCountOf } from "@lockstep/operator/text"
 import { openSqlite } from "@lockstep/runtime"
+import { stringifyJson } from "@lockstep/runtime/dynamic"
 import { writeWholeFile } from "../backup/archive.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
@@ -100,5 +101,5 @@ function lineOf({ type, key, version, fields }: SnapshotActor, { classes }: Snap
     ? declared?.problemOf(fields, version === undefined ? "some" : "whole")
     : undefined
   const unchecked = problem === undefined ? undefined : true
-  return `${JSON.stringify({ class: type, key, version, state: jsonOfFields(fields), unchecked })}\n`
+  return `${stringifyJson({ class: type, key, version, state: jsonOfFields(fields), unchecked })}\n`
 }

@@ -1,4 +1,4 @@
-import { fromJson, InvalidJson, type Json, parseJson, toJson } from "@lockstep/runtime/dynamic"
+import { fromJson, InvalidJson, type Json, parseJson, stringifyJson, toJson } from "@lockstep/runtime/dynamic"
 
 export type Fields = Record<string, unknown>
 
@@ -27,7 +27,7 @@ export function jsonOfFields(fields: Fields): Fields {
 }
 
 export function jsonTextOf(value: unknown): string {
-  return JSON.stringify(toJson(value, EXACT))
+  return stringifyJson(toJson(value, EXACT))
 }
 
 const EXACT = { exact: true }
@@ -90,9 +90,7 @@ export function valueOfText(
   const [, integer] = /^(-?\d{1,4096})(?:\.0*)?$/.exec(digits) ?? []
   if (type !== "number") return BigInt(integer ?? fail(name, "an integer", text))
   const value = Number(digits)
-  const isExact =
-    Number.isFinite(value) &&
-    (integer === undefined || String(value) === integer || BigInt(value) === BigInt(integer))
+  const isExact = Number.isFinite(value) && (integer === undefined || BigInt(value) === BigInt(integer))
   return isExact ? value : fail(name, "small enough for a number", text)
 }
 

@@ -1,3 +1,4 @@
+import type { HttpRequestOptions } from "@lockstep/actor"
 import type { ModeContract } from "@lockstep/replication"
 import type { Json } from "./json.ts"
 
@@ -73,6 +74,8 @@ export interface ApiMethod {
    * A caller without the class's code cannot run a transform, so it asks the replicas to do so.
    */
   readonly transforms?: ReadonlyArray<number>
+  /** Present if the only parameter is an `HttpRequest`. The names of the headers are in lower case. */
+  readonly request?: Required<HttpRequestOptions>
   /** The schema of the result's JSON form. `{}` if the method declares none. */
   readonly result: JsonSchema
   /**

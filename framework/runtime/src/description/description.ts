@@ -4,6 +4,7 @@ import {
   type ActorMethod,
   defineActor,
   defineActors,
+  requestOptionsOf,
   sourceParametersOf,
 } from "@lockstep/actor"
 import {
@@ -25,7 +26,10 @@ export interface ClassDescription extends ClassContract {
   readonly methods: ReadonlyArray<MethodContract & Partial<MethodDetails>>
 }
 
-type MethodDetails = Pick<ApiMethod, "allow" | "parameters" | "transforms" | "result" | "workflow">
+type MethodDetails = Pick<
+  ApiMethod,
+  "allow" | "parameters" | "transforms" | "request" | "result" | "workflow"
+>
 
 /** Returns a replica's description. It is a contract with more fields, so `decodeContract` reads it. */
 export function encodeDescription(
@@ -57,6 +61,7 @@ function detailsOf(member: ActorMethod, prototype: object): MethodDetails {
   const { allow, args, returns, name, workflow } = member
   const names = parameterNamesOf(member)
   const schemas = args?.map(argumentSchemaOf)
+  const request = requestOptionsOf(args?.[0])
   return {
     ...(allow && { allow: [...allow] }),
     parameters:
@@ -65,6 +70,7 @@ function detailsOf(member: ActorMethod, prototype: object): MethodDetails {
     ...(schemas && {
       transforms: schemas.flatMap(({ needsWholeSchema }, i) => (needsWholeSchema ? [i] : [])),
     }),
+    ...(request && { request }),
     result: returns
       ? resultSchemaOf(returns)
       : schemaOfDesignType(designOf(prototype, name, "design:returntype")),

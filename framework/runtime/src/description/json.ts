@@ -64,8 +64,8 @@ export function fromJson(json: Json): unknown {
 }
 
 /**
- * Parses JSON text. Unlike `JSON.parse`, refuses a number that JavaScript would change: an integer with too
- * many digits, or one beyond the largest number. Throws {@link InvalidJson}.
+ * Parses JSON text. Unlike `JSON.parse`, refuses a number that JavaScript would change: an integer that no number
+ * equals, or one beyond the largest number. Throws {@link InvalidJson}.
  *
  * @example
  * ```ts
@@ -84,6 +84,27 @@ export function parseJson(text: string): Json {
   }
   if (MAY_BE_INEXACT.test(text)) checkNumbers(text)
   return json
+}
+
+/**
+ * Returns JSON text. Unlike `JSON.stringify`, writes the true digits of an integer above 2⁵³, so that
+ * {@link parseJson} and programs with 64-bit integers read the same value. `indent` is a number of spaces.
+ *
+ * @example
+ * ```ts
+ * import { stringifyJson } from "lockstep/dynamic"
+ *
+ * console.log(stringifyJson(2 ** 60)) // 1152921504606846976, and not 1152921504606847000
+ * ```
+ */
+export function stringifyJson(json: Json | object, indent?: number): string {
+  const text = JSON.stringify(json, undefined, indent)
+  if (!MAY_BE_ROUNDED.test(text)) return text
+  let isInString = false
+  return text.replaceAll(/\\.|"|(?<![\d.])\d{17,}/g, (token) => {
+    if (token === '"') isInString = !isInString
+    return isInString || token === '"' ? token : String(BigInt(Number(token)))
+  })
 }
 
 /** The keys that mark an object with no other key as the form of a special value. */
@@ -264,9 +285,10 @@ function checkNumbers(text: string): void {
     if (token.startsWith('"')) continue
     const [value, shown] = [Number(token), token.length > 40 ? `${token.slice(0, 40)}…` : token]
     if (!Number.isFinite(value)) fail(`has the number ${shown}, which is too large`)
-    if (/^-?\d{16,}$/.test(token) && String(value) !== token && BigInt(value) !== BigInt(token))
+    const [, integer] = /^(-?\d{16,})(?:\.0+)?$/.exec(token) ?? []
+    if (integer !== undefined && BigInt(value) !== BigInt(integer))
       fail(
-        `has the integer ${shown}, which a number cannot hold exactly; write a bigint as {"$bigint":"${shown}"}`,
+        `has the integer ${shown}, which a number cannot hold exactly; write a bigint as {"$bigint":"${shown.replace(/\..*/, "")}"}, or a rounded number as ${value.toExponential()}`,
       )
   }
 }
@@ -279,4 +301,5 @@ const BIGINT = new RegExp(BIGINT_PATTERN)
 const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/
 const DATE_TIME = /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)T\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/i
 const SPECIAL_NUMBERS: ReadonlySet<Json> = new Set(["NaN", "Infinity", "-Infinity", "-0"])
+const MAY_BE_ROUNDED = /(?:^|[-:,[ ])\d{17}/
 const MAY_BE_INEXACT = /\d{16}|\d[eE]\+?\d{3}/

@@ -6,10 +6,9 @@ import {
   isJsonObject,
   type Json,
   nestedError,
-  parseJson,
   pathOf,
 } from "../description/json.ts"
-import { alternativesOf, isAny } from "../description/schema/forms.ts"
+import { isAny, isStrict } from "../description/schema/forms.ts"
 import type { Validator } from "../description/schema/validator.ts"
 
 /**
@@ -45,44 +44,18 @@ export async function argumentsFromJson(method: ApiMethod, body: Json | undefine
   }
 }
 
-/**
- * Returns the JSON form of an argument that was given as text, in a query string or on a command line. For a
- * parameter that takes strings, the text is the string. Otherwise it is JSON. For a parameter without a schema,
- * text that does not start like JSON is a string. Throws {@link InvalidJson}.
- *
- * @example
- * ```ts
- * import { jsonFromText } from "lockstep/dynamic"
- *
- * console.log(jsonFromText({ name: "zip", schema: { type: "string" }, isOptional: false }, "10115")) // "10115"
- * ```
- */
-export function jsonFromText(parameter: ApiParameter | undefined, text: string): Json {
-  const schema = parameter?.schema ?? {}
-  const members = alternativesOf(schema) ?? [schema]
-  if (members.every(isString) || (text !== "null" && members.some(isString) && members.every(isStringOrNull)))
-    return text
-  if ((isAny(schema) || members.some(isString)) && !LIKE_JSON.test(text)) return text
-  try {
-    return parseJson(text)
-  } catch (cause) {
-    throw parameter === undefined ? cause : nestedError(cause, parameter.name)
-  }
-}
-
-const LIKE_JSON = /^(["[{].*|true|false|null|-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?)$/s
-const isString = ({ type }: JsonSchema): boolean => type === "string"
-const isStringOrNull = ({ type }: JsonSchema): boolean => type === "string" || type === "null"
-
 const VALIDATORS = new WeakMap<ApiMethod, ReadonlyArray<Validator | undefined>>()
 
 async function compile(method: ApiMethod): Promise<ReadonlyArray<Validator | undefined>> {
   const schemas = (method.parameters ?? []).map(({ schema }) => schema)
   // Ajv is slow to load, and many programs never need it.
   const loaded = schemas.every(isAny) ? undefined : await import("../description/schema/validator.ts")
+  // Replicas check little or nothing for a method without `args`.
+  const rigourOf = (schema: JsonSchema) =>
+    method.transforms === undefined || isStrict(schema) ? "strict" : "tolerant"
   const validators =
     VALIDATORS.get(method) ??
-    schemas.map((schema) => (isAny(schema) ? undefined : loaded?.validatorOf(schema)))
+    schemas.map((schema) => (isAny(schema) ? undefined : loaded?.validatorOf(schema, rigourOf(schema))))
   VALIDATORS.set(method, validators)
   return validators
 }

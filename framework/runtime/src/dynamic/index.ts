@@ -14,11 +14,13 @@ export {
   isJsonObject,
   type Json,
   parseJson,
+  stringifyJson,
   toJson,
   type ToJsonOptions,
 } from "../description/json.ts"
 export { alternativesOf, tagOf } from "../description/schema/forms.ts"
-export { argumentsFromJson, jsonFromText } from "./arguments.ts"
+export { jsonFromText, textSchemaOf } from "../description/text.ts"
+export { argumentsFromJson } from "./arguments.ts"
 export { connectDynamic, type DynamicClient, type DynamicConnectOptions, UnknownTarget } from "./client.ts"
 export type { KeyPage, KeyPageOptions } from "./key-page.ts"
 export { isFoundByName } from "./project-watch.ts"

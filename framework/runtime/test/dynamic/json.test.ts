@@ -1,6 +1,6 @@
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { fromJson, InvalidJson, parseJson, toJson } from "../../src/description/json.ts"
+import { fromJson, InvalidJson, parseJson, stringifyJson, toJson } from "../../src/description/json.ts"
 
 describe("the JSON form", () => {
   it.each([
@@ -39,7 +39,7 @@ describe("the JSON form", () => {
     ]
     fc.assert(
       fc.property(fc.anything({ key, values, withMap: true, withSet: true, maxDepth: 3 }), (value) => {
-        expect(fromJson(parseJson(JSON.stringify(toJson(value, { exact: true }))))).toEqual(value)
+        expect(fromJson(parseJson(stringifyJson(toJson(value, { exact: true }))))).toEqual(value)
       }),
     )
   })
@@ -62,14 +62,22 @@ describe("the JSON form", () => {
     ["{a:1}", ""],
     ['{"a":"\\"","id":9007199254740993}', ""],
     ["[1e999]", ""],
+    ["1234567890123456800", ""],
+    ["9007199254740993.0", ""],
   ])("refuses malformed text %#, and names the path", (text, path) => {
     expect(() => fromJson(parseJson(text))).toThrow(
       expect.objectContaining({ path, constructor: InvalidJson }),
     )
   })
 
+  it("writes the true digits of long integers, and changes no string or fraction", () => {
+    const text = String.raw`[175928847299117056,"\" 1152921504606847000\\",{"a":-9223372036854775808},0.12345678901234566,1e+21]`
+    expect(stringifyJson(parseJson(text))).toBe(text)
+  })
+
   it("accepts long digits in strings, and long numbers that are exact", () => {
-    const text = '["9007199254740993",9007199254740992,0.12345678901234567,1152921504606847000]'
+    const text =
+      '["9007199254740993",9007199254740992,0.12345678901234567,1152921504606846976,1.152921504606847e18]'
     expect(parseJson(text)).toEqual(JSON.parse(text))
   })
 })

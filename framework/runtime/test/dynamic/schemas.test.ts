@@ -6,7 +6,8 @@ import { describe, expect, it } from "vitest"
 import { z } from "zod"
 import * as mini from "zod/mini"
 import type { ApiMethod } from "../../src/description/api.ts"
-import { argumentsFromJson, jsonFromText } from "../../src/dynamic/arguments.ts"
+import { jsonFromText } from "../../src/description/text.ts"
+import { argumentsFromJson } from "../../src/dynamic/arguments.ts"
 import { apiClassOf } from "../../src/description/declaration.ts"
 import { describeClasses, encodeDescription } from "../../src/description/description.ts"
 import { type Json, toJson } from "../../src/description/json.ts"
@@ -19,7 +20,15 @@ const effect = Schema.toStandardSchemaV1
 function methodOf(standard: Standard): ApiMethod {
   const { schema, isOptional } = argumentSchemaOf(standard)
   const parameters = [{ name: "order", schema, isOptional }]
-  return { name: "m", target: "A/m", kind: "command", isAsynchronous: false, parameters, result: {} }
+  return {
+    name: "m",
+    target: "A/m",
+    kind: "command",
+    isAsynchronous: false,
+    parameters,
+    transforms: [],
+    result: {},
+  }
 }
 
 const ORDER = {

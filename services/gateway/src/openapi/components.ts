@@ -13,10 +13,10 @@ const PROBLEMS = {
   404: ["NotFound", "There is no such route, class, method or run."],
   409: [
     "Conflict",
-    "The actor refused the call, and `code` and `data` are its own. Or the idempotency key belongs to another call, or a cursor or session token is not recognised.",
+    "The actor refused the call, and `code` and `data` are its own. Or the idempotency key belongs to another call, the result of a repeated call was too large to keep, or a cursor or session token is not recognised.",
   ],
   410: ["Gone", "The events after the cursor have been trimmed."],
-  413: ["TooLarge", "The body is too large."],
+  413: ["TooLarge", "The body is too large. The problem states the limit."],
   415: ["Unsupported", "The body's type or encoding is not supported."],
   429: ["RateLimited", "The caller has reached a limit. Try again after `Retry-After`."],
   500: ["Failed", "The method or the gateway failed unexpectedly."],
@@ -69,7 +69,6 @@ const KEY_PAGE_SCHEMA = {
 /** OpenAPI 3.1 cannot describe a sequence. By convention, a stream's schema describes one of its events. */
 const EVENT_SCHEMA = {
   type: "object",
-  required: ["data"],
   properties: {
     event: { type: "string", description: "`started` or `problem`. Absent for the events of actors." },
     id: { type: "string", description: "The cursor." },

@@ -1,37 +1,49 @@
 import { hash } from "node:crypto"
-import type { Api, ApiClass, ApiMethod, Json } from "lockstep/dynamic"
+import { isDeepStrictEqual } from "node:util"
+import { type Api, type ApiClass, type ApiMethod, type Json, stringifyJson } from "lockstep/dynamic"
+import { quote, Refusal } from "../problem.ts"
 import { COMMON_COMPONENTS } from "./components.ts"
 import { Names } from "./names.ts"
-import { callOperationsOf, eventsOperationOf, keysOperationOf } from "./operations.ts"
+import { callOperationsOf, eventsOperationOf, type JsonParameters, keysOperationOf } from "./operations.ts"
 import { RunOperations } from "./runs.ts"
 import { Schemas } from "./schemas.ts"
 
 export interface DocumentOptions {
   readonly basePath: string
   readonly isOpen: boolean
+  readonly jsonParameters?: JsonParameters
+}
+
+/** Reads `?json-parameters=` from the URL of a request for the document. */
+export function jsonParametersOf(url: string): JsonParameters {
+  const style = new URL(url).searchParams.get("json-parameters") ?? "content"
+  if (style === "content" || style === "string") return style
+  throw new Refusal("InvalidRequest", `json-parameters must be "content" or "string"; got ${quote(style)}.`)
 }
 
 /** Keeps the last OpenAPI document. */
 export class DocumentCache {
-  #last: { readonly api: Api; readonly basePath: string; readonly text: string } | undefined
+  #last: { readonly api: Api; readonly options: DocumentOptions; readonly text: string } | undefined
 
   textOf(api: Api, options: DocumentOptions): string {
-    const { basePath } = options
-    if (this.#last?.api !== api || this.#last.basePath !== basePath)
-      this.#last = { api, basePath, text: JSON.stringify(documentOf(api, options), undefined, 2) }
+    if (this.#last?.api !== api || !isDeepStrictEqual(this.#last.options, options))
+      this.#last = { api, options, text: stringifyJson(documentOf(api, options), 2) }
     return this.#last.text
   }
 }
 
 /** Returns the OpenAPI 3.1 document of a project. */
-export function documentOf(api: Api, { basePath, isOpen }: DocumentOptions): Json {
+export function documentOf(
+  api: Api,
+  { basePath, isOpen, jsonParameters = "content" }: DocumentOptions,
+): Json {
   const schemas = new Schemas(COMMON_COMPONENTS.schemas)
   const names = new Names(api.classes.map(({ name }) => name))
   const hasRuns = api.classes.some(({ methods }) => methods.some((one) => one.workflow && isForCallers(one)))
   const runs = hasRuns ? new RunOperations(names, schemas) : undefined
   const paths: Record<string, Json> = {}
   for (const actorClass of api.classes) {
-    const scope = { actorClass, names, schemas, runs }
+    const scope = { actorClass, names, schemas, runs, jsonParameters }
     const path = pathOfClass(actorClass.name, api)
     for (const method of actorClass.methods.filter(isForCallers))
       paths[`/actors/${path}/{key}/${encodeURIComponent(method.name)}`] = callOperationsOf(method, scope)

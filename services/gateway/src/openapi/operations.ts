@@ -1,9 +1,13 @@
+import type { HttpRequestOptions } from "lockstep"
 import type { ApiClass, ApiMethod, ApiParameter, Json, JsonSchema } from "lockstep/dynamic"
+import { FORM_TYPE } from "../body.ts"
 import { PAGE_KEYS_MAX } from "../keys.ts"
+import { queryFormOf } from "../query-form.ts"
+import { portableSchemaOf } from "./portable.ts"
 import { KEY_SCHEMA, problemResponsesOf, referenceTo } from "./components.ts"
 import type { Names } from "./names.ts"
-import type { RunOperations } from "./runs.ts"
-import { isUnconstrained, resultFormsOf, type Schemas } from "./schemas.ts"
+import { PREFER_PARAMETER, type RunOperations } from "./runs.ts"
+import { resultFormsOf, type Schemas } from "./schemas.ts"
 
 /** The class whose operations are built, and the names that the document has used. */
 interface Scope {
@@ -12,14 +16,22 @@ interface Scope {
   readonly schemas: Schemas
   /** Undefined unless a caller may start a workflow. */
   readonly runs: RunOperations | undefined
+  readonly jsonParameters: JsonParameters
 }
 
+/**
+ * How a document describes a query parameter whose text is JSON: with OpenAPI's `content`, or as a string for the
+ * generators that ignore `content`.
+ */
+export type JsonParameters = "content" | "string"
+
 /** Returns the operations of a method's path: POST, and GET too for a query. */
-export function callOperationsOf(method: ApiMethod, { actorClass, names, schemas, runs }: Scope): Json {
+export function callOperationsOf(method: ApiMethod, scope: Scope): Json {
+  const { actorClass, names, schemas, runs, jsonParameters } = scope
   const tag = names.ofClass(actorClass.name)
   const id = names.newOperation(tag, method.name)
   const parameters = method.parameters?.map((one) => ({ ...one, schema: schemas.embed(id, one.schema) }))
-  const { workflow } = method
+  const { workflow, request } = method
   const results = workflow
     ? runs?.startResponsesOf(id, workflow.result)
     : resultResponsesOf(id, method, schemas)
@@ -28,6 +40,7 @@ export function callOperationsOf(method: ApiMethod, { actorClass, names, schemas
     ...kindHeadersOf(method, actorClass),
     referenceTo("parameters", "Session"),
     referenceTo("parameters", "Traceparent"),
+    ...(workflow ? [PREFER_PARAMETER] : []),
   ]
   const allowed = method.allow === undefined ? "" : ` Allowed callers: ${method.allow.join(", ")}.`
   const post = {
@@ -35,16 +48,21 @@ export function callOperationsOf(method: ApiMethod, { actorClass, names, schemas
     tags: [tag],
     summary: `${actorClass.name}: ${method.name}`,
     description: `${workflow ? "Starts a run of a workflow" : `A ${method.kind}`}.${allowed}`,
-    parameters: shared,
-    ...(parameters?.length !== 0 && { requestBody: requestBodyOf(id, parameters, schemas) }),
+    parameters: [...shared, ...chosenHeadersOf(method)],
+    ...(parameters?.length !== 0 && {
+      requestBody: request ? WHOLE_BODIES[request.body] : requestBodyOf(id, parameters, schemas),
+    }),
     responses: { ...results, ...problemResponsesOf(413, 415) },
   }
   if (method.kind === "command") return { post }
   const { requestBody: _, ...common } = post
+  const query = (method.parameters ?? []).map((one, i) =>
+    queryParameterOf(one, parameters?.[i]?.schema ?? {}, jsonParameters),
+  )
   return {
     get: {
       ...common,
-      parameters: [...shared, ...(parameters ?? []).map(queryParameterOf)],
+      parameters: [...shared, ...query],
       responses: { ...results, ...problemResponsesOf() },
     },
     post: { ...post, operationId: names.newOperation(id, "post"), summary: `${post.summary}, with a body` },
@@ -82,7 +100,7 @@ export function eventsOperationOf({ actorClass, names }: Scope): Json {
     tags: [tag],
     summary: `${actorClass.name}: stream the events`,
     description:
-      "Server-sent events, without an end. The first has the type `started`. Each of the others has its cursor as `id`, and `{ key, event }` as `data`. One of the type `problem` ends the stream.",
+      "Server-sent events, without an end. The first has the type `started`. Each of the others has its cursor as `id`, and `{ key, event }` as `data`. A block may have only an `id`. An event of the type `problem` ends the stream. With `Accept: text/event-stream`, a temporary failure is such an event too.",
     parameters: [
       { name: "key", in: "query", description: "Selects one actor.", schema: KEY_SCHEMA },
       {
@@ -110,6 +128,24 @@ function kindHeadersOf({ kind }: ApiMethod, { mode }: ApiClass): ReadonlyArray<J
     return "conflicts" in mode.rules ? [] : [referenceTo("parameters", "IdempotencyKey")]
   const schema = { type: "string", enum: mode.reads }
   return [{ name: "Lockstep-Reads", in: "header", description: "The consistency of the query.", schema }]
+}
+
+/** Leaves out the headers that the operation has anyway, and those that an HTTP client sets itself. */
+function chosenHeadersOf({ request }: ApiMethod): ReadonlyArray<Json> {
+  return (request?.headers ?? [])
+    .filter(
+      (name) =>
+        !/^(idempotency-key|lockstep-session|traceparent|prefer|accept|host|content-(type|length|encoding))$/.test(
+          name,
+        ),
+    )
+    .map((name) => ({ name, in: "header", schema: { type: "string" } }))
+}
+
+const WHOLE_BODIES: Readonly<Record<HttpRequestOptions["body"], Json>> = {
+  json: { required: true, content: { "application/json": { schema: {} } } },
+  form: { content: { [FORM_TYPE]: { schema: { type: "object" } } } },
+  bytes: { content: { "application/octet-stream": { schema: { type: "string", format: "binary" } } } },
 }
 
 function resultResponsesOf(id: string, { result }: ApiMethod, schemas: Schemas): Record<string, Json> {
@@ -155,12 +191,22 @@ function requestBodyOf(
   }
 }
 
-const PLAIN_TYPES: ReadonlySet<Json | undefined> = new Set(["string", "number", "integer", "boolean"])
-
-function queryParameterOf({ name, schema, isOptional }: ApiParameter): Json {
-  const common = { name, in: "query", required: !isOptional }
-  if (PLAIN_TYPES.has(schema["type"])) return { ...common, schema }
-  const text: JsonSchema = { type: "string", description: "JSON, or else plain text." }
-  if (isUnconstrained(schema) && !("$ref" in schema)) return { ...common, schema: text }
-  return { ...common, content: { "application/json": { schema } } }
+/** `embedded` is the parameter's schema as the document has it. */
+function queryParameterOf(parameter: ApiParameter, embedded: JsonSchema, style: JsonParameters): Json {
+  const [{ name, isOptional }, { schema, omitted }] = [parameter, queryFormOf(parameter)]
+  const notes = [embedded["description"], omitted !== undefined && `Default: \`${JSON.stringify(omitted)}\`.`]
+  const description = notes.filter((note) => typeof note === "string").join("\n\n")
+  const common = {
+    name,
+    in: "query",
+    required: !isOptional && omitted === undefined,
+    ...(description !== "" && { description }),
+  }
+  if (schema !== undefined) return { ...common, schema: portableSchemaOf(schema) }
+  const text = { type: "string", contentMediaType: "application/json" }
+  if (Object.keys(parameter.schema).every((keyword) => keyword === "description"))
+    return { ...common, schema: { ...text, description: "JSON, or else plain text." } }
+  return style === "string"
+    ? { ...common, schema: { ...text, description: "JSON.", contentSchema: embedded } }
+    : { ...common, content: { "application/json": { schema: embedded } } }
 }

@@ -11,31 +11,46 @@ export class RunOperations {
   readonly #schemas: Schemas
   readonly #ids: { readonly status: string; readonly cancel: string }
   readonly #results: Array<JsonSchema> = []
-  #started: JsonSchema | undefined
+  readonly #parts: Record<"state" | "step", JsonSchema>
+  readonly #started: JsonSchema
 
   constructor(names: Names, schemas: Schemas) {
     this.tag = { name: "Workflow runs", description: "The runs that the workflows have started." }
     this.#schemas = schemas
     this.#ids = { status: names.newOperation("get", "run"), cancel: names.newOperation("cancel", "run") }
+    const step = schemas.add("RunStep", stepSchemaOf(schemas.add("StepKind", KINDS)))
+    this.#parts = { step, state: schemas.add("RunState", STATES) }
+    this.#started = schemas.add("StartedRun", STARTED)
   }
 
   /** Returns the responses of the operation that starts a workflow, and records the schema of its result. */
   startResponsesOf(operationId: string, result: JsonSchema): Record<string, Json> {
     const schemas = this.#schemas
     const { body } = resultFormsOf(schemas.embed(operationId, result))
-    if (body !== undefined)
-      this.#results.push(
-        isUnconstrained(body) && !("$ref" in body) ? {} : schemas.add(`${operationId} result`, body),
-      )
+    const isKnown = body !== undefined && (!isUnconstrained(body) || "$ref" in body)
+    const named = isKnown ? schemas.add(`${operationId} result`, body) : {}
+    if (body !== undefined) this.#results.push(named)
+    const status = statusSchemaOf({ ...this.#parts, result: named })
+    const ended = schemas.add(`${operationId} ended run`, {
+      ...status,
+      required: [...status.required, "endedMs", "statusUrl", "cancelUrl"],
+      properties: { ...status.properties, ...STARTED.properties },
+    })
     const parameters = { id: "$response.body#/id" }
     return {
+      200: {
+        description:
+          "The run has ended within the time of `Prefer: wait`. It may have failed, so check `state`.",
+        headers: { "Lockstep-Session": referenceTo("headers", "Session") },
+        content: { "application/json": { schema: ended } },
+      },
       202: {
         description: "The run has started. A repeated `Idempotency-Key` gets the same run.",
         headers: {
           Location: { description: "The URL of the run's status.", required: true, schema: URL_SCHEMA },
           "Lockstep-Session": referenceTo("headers", "Session"),
         },
-        content: { "application/json": { schema: (this.#started ??= schemas.add("StartedRun", STARTED)) } },
+        content: { "application/json": { schema: this.#started } },
         links: {
           status: { operationId: this.#ids.status, parameters },
           cancel: { operationId: this.#ids.cancel, parameters },
@@ -46,11 +61,9 @@ export class RunOperations {
 
   /** Returns the paths of runs. Call it after `startResponsesOf` has seen every workflow. */
   paths(): Record<string, Json> {
-    const step = this.#schemas.add("RunStep", stepSchemaOf(this.#schemas.add("StepKind", KINDS)))
-    const state = this.#schemas.add("RunState", STATES)
     const isKnown = this.#results.length > 0 && this.#results.every((one) => "$ref" in one)
     const result = isKnown ? { anyOf: this.#results } : {}
-    const schema = this.#schemas.add("RunStatus", statusSchemaOf({ state, step, result }))
+    const schema = this.#schemas.add("RunStatus", statusSchemaOf({ ...this.#parts, result }))
     const common = {
       tags: [this.tag.name],
       responses: {
@@ -93,7 +106,7 @@ const ID_PARAMETER = {
   schema: { type: "string", minLength: 1 },
 }
 
-const PREFER_PARAMETER = {
+export const PREFER_PARAMETER = {
   name: "Prefer",
   in: "header",
   description: `With \`wait=SECONDS\`, the response waits for the end of the run, for up to ${WAIT_SECONDS_MAX} seconds.`,
@@ -141,11 +154,7 @@ function stepSchemaOf(kind: JsonSchema): JsonSchema {
   }
 }
 
-function statusSchemaOf({
-  state,
-  step,
-  result,
-}: Record<"state" | "step" | "result", JsonSchema>): JsonSchema {
+function statusSchemaOf({ state, step, result }: Record<"state" | "step" | "result", JsonSchema>) {
   return {
     type: "object",
     required: ["id", "workflow", "version", "state", "startedMs", "stepCount", "waitsFor"],
@@ -163,7 +172,7 @@ function statusSchemaOf({
         type: "object",
         description: "The error of a run that has failed, or was cancelled or terminated.",
         required: ["code"],
-        properties: { code: TEXT, data: {} },
+        properties: { code: TEXT, data: {}, isDefect: { type: "boolean" }, isException: { type: "boolean" } },
       },
       mismatch: { ...TEXT, description: "The reason why the run is suspended." },
     },

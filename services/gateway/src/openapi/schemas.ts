@@ -1,5 +1,7 @@
 import type { Json, JsonSchema } from "lockstep/dynamic"
+import { isSchema } from "../query-form.ts"
 import { claim, pascalCase } from "./names.ts"
+import { portableSchemaOf } from "./portable.ts"
 
 /** The named schemas of a document. Code generators name their types after them. */
 export class Schemas {
@@ -19,7 +21,8 @@ export class Schemas {
   }
 
   /** Returns a schema that is valid inside the document: its `$defs` become named schemas that start with `owner`. */
-  embed(owner: string, { $defs, ...schema }: JsonSchema): JsonSchema {
+  embed(owner: string, described: JsonSchema): JsonSchema {
+    const { $defs, ...schema } = portableSchemaOf(described)
     if (!isSchema($defs)) return schema
     const names = new Map(
       Object.keys($defs).map((name) => [name, claim(pascalCase(`${owner} ${name}`), this.#taken)]),
@@ -64,10 +67,6 @@ export function isUnconstrained(schema: JsonSchema): boolean {
 
 function isUndefinedForm({ properties }: JsonSchema): boolean {
   return isSchema(properties) && Object.keys(properties).join() === "$undefined"
-}
-
-function isSchema(json: Json | undefined): json is JsonSchema {
-  return typeof json === "object" && json !== null && !Array.isArray(json)
 }
 
 function definitionNameOf(reference: string): string {

@@ -1,4 +1,4 @@
-import type { ActorMethod } from "@lockstep/actor"
+import { type ActorMethod, requestOptionsOf } from "@lockstep/actor"
 import type { JsonSchema } from "../api.ts"
 import { type EffectNode, fromEffect } from "./effect.ts"
 import * as forms from "./forms.ts"
@@ -25,8 +25,9 @@ export function argumentSchemaOf(standard: StandardSchema): ArgumentSchema {
   // Replicas cannot wait for a transform, and the method must not receive a value that has missed it.
   if (walk.hasTransform && walk.isAsynchronous)
     return { schema: TYPED_ONLY, isOptional: false, needsWholeSchema: true }
+  const defined = walk.finish(forms.withoutUndefined(schema))
   return {
-    schema: walk.finish(forms.withoutUndefined(schema)),
+    schema: walk.isAsynchronous ? forms.strict(defined) : defined,
     isOptional: forms.admitsUndefined(schema),
     needsWholeSchema: walk.needsWholeSchema && !walk.isAsynchronous,
   }
@@ -45,6 +46,8 @@ export function schemaOfDesignType(type: unknown): JsonSchema {
 
 function convert(standard: StandardSchema, walk: SchemaWalk): JsonSchema {
   const { vendor } = standard["~standard"]
+  const request = requestOptionsOf(standard)
+  if (request !== undefined) return fromRequest(request.headers, walk)
   try {
     if ("_zod" in standard) return fromZod(standard as unknown as ZodSchema, walk) // only Zod 4 has this field
     if (vendor === "effect" && "ast" in standard) return fromEffect(standard.ast as EffectNode, walk) // by its vendor
@@ -55,6 +58,15 @@ function convert(standard: StandardSchema, walk: SchemaWalk): JsonSchema {
     walk.needsWholeSchema = true
     return forms.ANY
   }
+}
+
+function fromRequest(names: ReadonlyArray<string>, walk: SchemaWalk): JsonSchema {
+  walk.noteTransform()
+  const headers = forms.objectOf(
+    names.map((name) => [name, forms.optional({ type: "string" })]),
+    "closed",
+  )
+  return forms.objectOf(Object.entries({ body: forms.BYTES, headers }), "closed")
 }
 
 /** Uses Standard JSON Schema, if the library implements it. */

@@ -10,7 +10,10 @@ export interface EffectNode {
   readonly _tag: string
   readonly annotations?: Annotations
   readonly checks?: ReadonlyArray<Filter>
-  readonly encoding?: ReadonlyArray<{ readonly to: EffectNode }>
+  readonly encoding?: ReadonlyArray<{
+    readonly to: EffectNode
+    readonly transformation?: { readonly _tag?: string }
+  }>
   readonly context?: { readonly isOptional: boolean }
   readonly literal: unknown
   readonly enums: ReadonlyArray<readonly [string, unknown]>
@@ -43,7 +46,13 @@ export function fromEffect(node: EffectNode, walk: SchemaWalk): JsonSchema {
     const encoded = node.encoding?.at(-1)?.to
     if (encoded !== undefined) {
       walk.noteTransform()
-      return forms.described(fromEffect(encoded, walk), node.annotations?.description)
+      const input = fromEffect(encoded, walk)
+      // A middleware, such as `catchDecoding`, can recover from any failure.
+      const recovers = node.encoding?.some(({ transformation }) => transformation?._tag === "Middleware")
+      return forms.described(
+        recovers === true ? forms.coercing(forms.optional(input)) : input,
+        node.annotations?.description,
+      )
     }
     const checked = (node.checks ?? []).reduce(withFilter, structureOf(node, walk))
     const schema = node.context?.isOptional === true ? forms.optional(checked) : checked

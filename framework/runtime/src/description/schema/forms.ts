@@ -97,14 +97,14 @@ export function nullable(schema: JsonSchema): JsonSchema {
 }
 
 export function admitsUndefined(schema: JsonSchema): boolean {
-  return isAny(schema) || (alternativesOf(schema) ?? [schema]).some(isUndefined)
+  return isAny(schema) || (alternativesOf(schema)?.some(admitsUndefined) ?? isUndefined(schema))
 }
 
 export function withoutUndefined(schema: JsonSchema): JsonSchema {
   const all = alternativesOf(schema)
   if (all === undefined) return schema
   const { anyOf: _, ...annotations } = schema
-  return { ...anyOf(all.filter((one) => !isUndefined(one))), ...annotations }
+  return { ...anyOf(all.filter((one) => !isUndefined(one)).map(withoutUndefined)), ...annotations }
 }
 
 /** Returns the members of a union, or undefined if the schema is none. */
@@ -121,6 +121,24 @@ export function tagOf({ required }: JsonSchema): string | undefined {
 
 export function isAny(schema: JsonSchema): boolean {
   return Object.keys(schema).every((keyword) => keyword === "description")
+}
+
+/** Marks a schema whose source also accepts other values, usually because it converts them first. */
+export function coercing(schema: JsonSchema): JsonSchema {
+  return isAny(schema) ? schema : { ...schema, "x-coerces": true }
+}
+
+export function isCoercing(schema: JsonSchema): boolean {
+  return schema["x-coerces"] === true
+}
+
+/** Marks an argument's schema whose source the replicas may skip. Nothing else then checks the argument. */
+export function strict(schema: JsonSchema): JsonSchema {
+  return isAny(schema) ? schema : { ...schema, "x-strict": true }
+}
+
+export function isStrict(schema: JsonSchema): boolean {
+  return schema["x-strict"] === true
 }
 
 /** Adds a regular expression. JSON Schema has no flags, so one that depends on a flag is left to the replicas. */

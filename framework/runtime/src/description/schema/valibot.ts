@@ -12,6 +12,7 @@ export interface ValibotNode extends Readonly<Record<"wrapped" | "item" | "key" 
   readonly items: ReadonlyArray<ValibotNode>
   readonly options: ReadonlyArray<ValibotNode>
   readonly rest?: ValibotNode
+  readonly fallback?: unknown
   readonly literal: unknown
   readonly class: unknown
   readonly requirement: unknown
@@ -23,19 +24,30 @@ export interface ValibotNode extends Readonly<Record<"wrapped" | "item" | "key" 
 export function fromValibot(node: ValibotNode, walk: SchemaWalk): JsonSchema {
   return walk.visit(node, () => {
     if (node.async === true) walk.isAsynchronous = true
-    const [first, ...actions] = node.pipe ?? []
-    if (first === undefined) return containerOf(node, walk) ?? wrapperOf(node, walk) ?? leafOf(node)
-    let [schema, isInput] = [fromValibot(first, walk), true]
-    for (const action of actions) {
-      if (action.kind === "transformation" && !TYPE_ONLY.has(action.type)) {
-        walk.noteTransform()
-        isInput = false // later actions check the transformed value
-      } else if (action.kind === "schema") fromValibot(action, walk) // it may transform
-      else if (action.type === "description") schema = forms.described(schema, action.description)
-      else if (isInput) schema = withAction(schema, action)
-    }
-    return schema
+    const schema = pipeOf(node, walk) ?? containerOf(node, walk) ?? wrapperOf(node, walk) ?? leafOf(node)
+    return node.fallback === undefined ? schema : forms.coercing(forms.optional(schema))
   })
+}
+
+function pipeOf(node: ValibotNode, walk: SchemaWalk): JsonSchema | undefined {
+  const [first, ...actions] = node.pipe ?? []
+  if (first === undefined) return undefined
+  let schema = fromValibot(first, walk)
+  let isInput = !transforms(first)
+  for (const action of actions) {
+    if (transforms(action)) {
+      walk.noteTransform()
+      isInput = false // later actions check the transformed value
+    }
+    if (action.kind === "schema") fromValibot(action, walk) // its parts may transform
+    else if (action.type === "description") schema = forms.described(schema, action.description)
+    else if (isInput) schema = withAction(schema, action)
+  }
+  return schema
+}
+
+function transforms({ kind, type, pipe = [] }: ValibotNode): boolean {
+  return (kind === "transformation" && !TYPE_ONLY.has(type)) || pipe.some(transforms)
 }
 
 function containerOf(node: ValibotNode, walk: SchemaWalk): JsonSchema | undefined {
@@ -53,8 +65,13 @@ function containerOf(node: ValibotNode, walk: SchemaWalk): JsonSchema | undefine
     case "tuple":
     case "strict_tuple":
     case "loose_tuple":
-    case "tuple_with_rest":
-      return forms.tupleOf(node.items.map(of), { required: node.items.length, rest })
+    case "tuple_with_rest": {
+      const items = node.items.map(of)
+      return forms.tupleOf(items, {
+        required: items.findLastIndex((item) => !forms.admitsUndefined(item)) + 1,
+        rest,
+      })
+    }
     case "record":
       of(node.key) // it may transform
       return forms.objectOf([], of(node.value))
@@ -109,7 +126,11 @@ function leafOf(node: ValibotNode): JsonSchema {
 
 function withAction(schema: JsonSchema, { type, requirement }: ValibotNode): JsonSchema {
   if (requirement instanceof RegExp) return forms.withPattern(schema, requirement)
-  if (typeof requirement === "bigint" && (type === "min_value" || type === "gt_value"))
+  if (
+    typeof requirement === "bigint" &&
+    forms.tagOf(schema) === "$bigint" &&
+    (type === "min_value" || type === "gt_value")
+  )
     return forms.bigintFrom(type === "gt_value" ? requirement + 1n : requirement)
   if (type === "integer" || type === "safe_integer") return forms.withKeywords(schema, { type: "integer" })
   const value = type === "non_empty" ? 1 : requirement

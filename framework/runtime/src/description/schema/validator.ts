@@ -1,22 +1,30 @@
-import { Ajv2020, type ErrorObject } from "ajv/dist/2020.js"
+import { Ajv2020, type ErrorObject, type ValidateFunction } from "ajv/dist/2020.js"
 import type { JsonSchema } from "../api.ts"
 import { InvalidJson, isJsonArray, isJsonObject, type Json, pathOf } from "../json.ts"
 import { alternativesOf, NATURAL_PATTERN, POSITIVE_PATTERN, tagOf } from "./forms.ts"
+import { tolerantFormOf, tolerantSchemaOf, withTolerantKeywords } from "./tolerance.ts"
 
 /** Throws {@link InvalidJson} if the value does not match. */
 export type Validator = (json: Json) => void
 
-/** Compiles a schema. Returns undefined if Ajv cannot, which leaves the check to the replicas. */
-export function validatorOf(schema: JsonSchema): Validator | undefined {
-  let validate: ReturnType<Ajv2020["compile"]>
+/**
+ * Compiles a schema. Returns undefined if Ajv cannot, which leaves the check to the replicas. A tolerant validator
+ * also passes the values that only the replicas can judge.
+ */
+export function validatorOf(schema: JsonSchema, rigour: "strict" | "tolerant"): Validator | undefined {
+  let validate: ValidateFunction
   try {
     // An instance keeps every schema that it has compiled, so each schema gets its own.
-    validate = new Ajv2020(OPTIONS).compile(schema)
+    const ajv = new Ajv2020(OPTIONS)
+    validate =
+      rigour === "strict" ? ajv.compile(schema) : withTolerantKeywords(ajv).compile(tolerantSchemaOf(schema))
   } catch {
     return undefined
   }
   return (json) => {
-    if (!validate(json)) throw errorOf(validate.errors ?? [], json)
+    if (validate(json)) return
+    const error = errorOf(validate.errors ?? [], json)
+    if (rigour === "strict" || !validate(tolerantFormOf(json))) throw error
   }
 }
 
@@ -32,13 +40,21 @@ const OPTIONS = {
   code: { regExp: Object.assign(compilePattern, { code: "compilePattern" }) },
 } as const
 
-/** A pattern comes from a regular expression that may not be valid in Unicode mode. */
-function compilePattern(source: string): RegExp {
-  try {
-    return new RegExp(source, "u")
-  } catch {
-    return new RegExp(source)
-  }
+/** A pattern comes from a regular expression with or without Unicode mode, so a match in either counts. */
+function compilePattern(source: string): Pick<RegExp, "test"> {
+  // Zod writes `endsWith` with a leading `.*`, which takes quadratic time.
+  const needed = source.replace(/^\.\*(?!\?)/, "")
+  // Without Unicode mode, an escape such as `\p{L}` would stand for its letters.
+  const patterns = (/\\[pPu]\{/.test(source) ? ["u"] : ["u", ""]).flatMap((flags) => {
+    try {
+      return new RegExp(needed, flags)
+    } catch {
+      return []
+    }
+  })
+  const test = (text: string): boolean =>
+    patterns.length === 0 || patterns.some((pattern) => pattern.test(text))
+  return Object.assign({ test }, { toString: () => source }) // Ajv tells patterns apart by their text
 }
 
 function errorOf(errors: ReadonlyArray<ErrorObject>, json: Json): InvalidJson {

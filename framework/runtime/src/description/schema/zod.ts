@@ -1,4 +1,5 @@
 // oxlint-disable no-underscore-dangle -- `_zod` is the name that Zod chose
+import { rebuildInstanceFromPlainData } from "@lockstep/actor"
 import type { JsonSchema } from "../api.ts"
 import { isJsonArray, isJsonObject, type Json } from "../json.ts"
 import * as forms from "./forms.ts"
@@ -32,6 +33,8 @@ interface Definition
   readonly items: ReadonlyArray<ZodSchema>
   readonly rest?: ZodSchema | null
   readonly transform?: unknown
+  readonly mode?: string
+  readonly coerce?: boolean
 }
 
 interface Check {
@@ -40,6 +43,7 @@ interface Check {
   readonly pattern?: RegExp
   readonly format?: string
   readonly value?: unknown
+  readonly position?: number
   readonly inclusive?: boolean
   readonly minimum?: number
   readonly maximum?: number
@@ -56,11 +60,21 @@ export function fromZod(schema: ZodSchema, walk: SchemaWalk): JsonSchema {
       if (check === "overwrite") walk.noteTransform()
       walk.noteCallback(fn)
     }
-    return forms.described(
-      containerOf(schema, walk) ?? wrapperOf(schema, walk) ?? leafOf(schema),
-      schema.description,
-    )
+    const converted = containerOf(schema, walk) ?? wrapperOf(schema, walk) ?? leafOf(schema)
+    return forms.described(coerces(schema) ? forms.coercing(converted) : converted, schema.description)
   })
+}
+
+/** Whether a check sees another value than the input, as after `trim()`, or accepts more than its pattern. */
+function coerces(schema: ZodSchema): boolean {
+  const [{ coerce, mode }, checks] = [schema._zod.def, checksOf(schema)]
+  const changes = checks.map(({ check, format }) => check === "overwrite" || format === "url")
+  return (
+    coerce === true ||
+    mode === "loose" ||
+    changes.some((does, i) => does && changes[i + 1] === false) ||
+    checks.some(({ format, position }) => format === "ipv6" || format === "cidrv6" || position !== undefined)
+  )
 }
 
 function containerOf(schema: ZodSchema, walk: SchemaWalk): JsonSchema | undefined {
@@ -75,9 +89,7 @@ function containerOf(schema: ZodSchema, walk: SchemaWalk): JsonSchema | undefine
     case "record": {
       const [names, record] = [of(def.keyType), forms.objectOf([], of(def.valueType))]
       const isConstrained = names["type"] === "string" && Object.keys(names).length > 1
-      return isConstrained && Reflect.get(def, "mode") !== "loose"
-        ? { ...record, propertyNames: names }
-        : record
+      return isConstrained && def.mode !== "loose" ? { ...record, propertyNames: names } : record
     }
     case "array":
       return checksOf(schema).reduce(withLength, { type: "array", items: of(def.element) })
@@ -105,7 +117,8 @@ function fieldOf(field: ZodSchema, walk: SchemaWalk): JsonSchema {
   return "$ref" in schema && field._zod.optin !== undefined ? forms.optional(schema) : schema
 }
 
-function wrapperOf({ _zod: { def }, _zod }: ZodSchema, walk: SchemaWalk): JsonSchema | undefined {
+function wrapperOf(schema: ZodSchema, walk: SchemaWalk): JsonSchema | undefined {
+  const { def, innerType } = schema._zod
   const of = (inner: ZodSchema): JsonSchema => fromZod(inner, walk)
   switch (def.type) {
     // A default is not shown, because a computed one would differ between replicas.
@@ -118,14 +131,18 @@ function wrapperOf({ _zod: { def }, _zod }: ZodSchema, walk: SchemaWalk): JsonSc
     case "nonoptional":
       return forms.withoutUndefined(of(def.innerType))
     case "readonly":
-    case "catch":
       return of(def.innerType)
+    case "catch":
+      return forms.coercing(forms.optional(of(def.innerType)))
     case "lazy":
-      return of(_zod.innerType)
+      return of(innerType)
     case "pipe": {
       walk.noteTransform(def.transform)
       const [input, output] = [of(def.in), of(def.out)]
-      return forms.isAny(input) ? output : input
+      if (!forms.isAny(input)) return input
+      const hasDefault =
+        !walk.isAsynchronous && rebuildInstanceFromPlainData(schema as never, undefined) !== undefined // it is a Standard Schema
+      return forms.coercing(hasDefault ? forms.optional(output) : output)
     }
     case "transform":
     case "success":
