@@ -49,7 +49,7 @@ export function argumentsOfForm({ parameters, target }: ApiMethod, form: URLSear
     if (text === "" && (isOptional || !takesEmptyText(schema))) return []
     try {
       if (choicesOf(schema) !== undefined) return [[name, parseJson(text)]]
-      return [[name, jsonFromText(parameter, tag === undefined ? text : text.trim())]]
+      return [[name, tag === undefined ? jsonFromText(parameter, text) : { [tag]: text.trim() }]]
     } catch (cause) {
       throw cause instanceof InvalidJson ? new InvalidJson({ target, path: name }, cause.problem) : cause
     }

@@ -6,8 +6,10 @@ import { Refusal } from "./problem.ts"
 import { queryFormOf } from "./query-form.ts"
 import { queryListsOf } from "./query.ts"
 
+type Incoming = Pick<Exchange, "request" | "limits">
+
 /** Reads and checks the arguments of a call. */
-export async function readArguments(exchange: Exchange, method: ApiMethod): Promise<Array<unknown>> {
+export async function readArguments(exchange: Incoming, method: ApiMethod): Promise<Array<unknown>> {
   if (method.request !== undefined) return [await readRequest(exchange, method.request)]
   const { request, limits } = exchange
   const body = request.method === "POST" ? await readBody(request, limits.bodyBytesMax) : ""
@@ -16,7 +18,7 @@ export async function readArguments(exchange: Exchange, method: ApiMethod): Prom
 
 /** Returns the fields of an `HttpRequest`. The query string is left to `authorize`, because it may hold a secret. */
 async function readRequest(
-  { request, limits }: Exchange,
+  { request, limits }: Incoming,
   options: Required<HttpRequestOptions>,
 ): Promise<object> {
   const headers = options.headers
@@ -26,7 +28,7 @@ async function readRequest(
 }
 
 /** Returns the JSON form of the arguments, from the body or from the query string. */
-function argumentsOf({ request, limits }: Exchange, method: ApiMethod, body: string): Json {
+function argumentsOf({ request, limits }: Incoming, method: ApiMethod, body: string): Json {
   const query = queryListsOf(request.url)
   if (body.trim() === "") {
     const entries = Array.from(query, ([name, texts]) => [
