@@ -4,6 +4,7 @@ import { enableInstanceofAcrossPackageCopies } from "@lockstep/core"
 import { InvalidJson, InvalidSession, UnknownTarget } from "@lockstep/runtime/dynamic"
 
 export { withTraceContext } from "@lockstep/runtime"
+export { parseRunId, type RunAddress } from "@lockstep/actor"
 export {
   type ActorDeclaration,
   type Api,

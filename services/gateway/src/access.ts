@@ -1,33 +1,51 @@
 import { Caller, closingRefusal } from "./caller.ts"
 import { checkLimit } from "./limits.ts"
-import { checkLocalOrigin } from "./loopback.ts"
 import type { GatewayCaller, GatewayLimits, GatewayOptions } from "./options.ts"
 import { quote, Refusal } from "./problem.ts"
 import { hashToken } from "./token.ts"
 
 /** Decides who a request is from. */
 export interface Access {
-  /** Returns the request's caller, or throws a Refusal. */
-  identify(request: Request): Caller
+  /** Returns undefined if the request has no valid token. Throws a Refusal. */
+  identify(request: Request): Caller | undefined
   /** The callers that are known from the start. */
   readonly permanent: ReadonlyArray<Caller>
   close(): Promise<void>
 }
 
 /** Throws TypeError if the callers are invalid. */
-export function accessOf({ callers, connect }: GatewayOptions, limits: GatewayLimits): Access {
+export function accessOf(
+  { callers, connect, authorize, webhooks = {} }: GatewayOptions,
+  limits: GatewayLimits,
+): Access {
   if (callers === "open") return new OpenAccess(connect, limits)
   if (!Array.isArray(callers) || callers.length === 0)
     throw new TypeError(
       'callers must list at least one caller with its tokenHashes, or be "open" for development.',
     )
+  const isUnreachable = ({ name, tokenHashes }: GatewayCaller): boolean =>
+    tokenHashes === undefined && authorize === undefined && !Object.values(webhooks).includes(name)
+  if (callers.some(isUnreachable))
+    throw new TypeError(
+      `callers[${callers.findIndex(isUnreachable)}].tokenHashes must be an array, unless authorize or webhooks names the caller.`,
+    )
   return new TokenAccess(callers, connect, limits)
 }
 
+export function unauthorizedRefusal({ headers }: Request): Refusal {
+  return BEARER.test(headers.get("authorization") ?? "")
+    ? new Refusal("Unauthorized", "The bearer token is unknown, or has been replaced.", {
+        headers: { "www-authenticate": 'Bearer error="invalid_token"' },
+      })
+    : new Refusal("Unauthorized", 'Send the header "Authorization: Bearer TOKEN".', {
+        headers: { "www-authenticate": "Bearer" },
+      })
+}
+
+const BEARER = /^bearer /i
 const CALLER_NAME = /^[A-Za-z0-9_-]{1,32}$/
 const NAME_RULE = 'must be 1 to 32 letters, digits, "_" or "-"'
 
-/** A browser never adds a bearer token by itself, so a page of another origin cannot borrow one. */
 class TokenAccess implements Access {
   readonly permanent: ReadonlyArray<Caller>
   /** The time of a lookup can reveal only a hash, and no token can be derived from that. */
@@ -39,7 +57,7 @@ class TokenAccess implements Access {
     limits: GatewayLimits,
   ) {
     this.permanent = callers.map((given, index) => {
-      const { name, tokenHashes, requestsPerSecond = limits.requestsPerSecond } = given
+      const { name, tokenHashes = [], requestsPerSecond = limits.requestsPerSecond } = given
       if (typeof name !== "string" || !CALLER_NAME.test(name))
         throw new TypeError(`callers[${index}].name ${NAME_RULE}; got ${JSON.stringify(name)}.`)
       checkLimit(`callers[${index}].requestsPerSecond`, requestsPerSecond)
@@ -51,18 +69,9 @@ class TokenAccess implements Access {
     })
   }
 
-  identify({ headers }: Request): Caller {
+  identify({ headers }: Request): Caller | undefined {
     const header = headers.get("authorization") ?? ""
-    if (!/^bearer /i.test(header))
-      throw new Refusal("Unauthorized", 'Send the header "Authorization: Bearer TOKEN".', {
-        headers: { "www-authenticate": "Bearer" },
-      })
-    const caller = this.#byHash.get(hashToken(header.slice("bearer ".length)))
-    if (caller === undefined)
-      throw new Refusal("Unauthorized", "The bearer token is unknown, or has been replaced.", {
-        headers: { "www-authenticate": 'Bearer error="invalid_token"' },
-      })
-    return caller
+    return BEARER.test(header) ? this.#byHash.get(hashToken(header.slice("bearer ".length))) : undefined
   }
 
   async close(): Promise<void> {
@@ -102,7 +111,6 @@ class OpenAccess implements Access {
   }
 
   identify(request: Request): Caller {
-    checkLocalOrigin(request)
     if (this.#isClosed) throw closingRefusal()
     const name = request.headers.get("lockstep-caller")
     if (name === null) return this.permanent[0]

@@ -1,36 +1,33 @@
+import { hash } from "node:crypto"
 import { LockstepError } from "lockstep"
-import { type ApiMethod, type DynamicClient, InvalidSession, toJson } from "lockstep/dynamic"
-import { readArguments } from "./arguments.ts"
+import { type CallOptions, type DynamicClient, InvalidSession, toJson } from "lockstep/dynamic"
 import { callOptionsOf } from "./call-headers.ts"
 import { type Exchange, jsonResponse } from "./exchange.ts"
+import type { TargetOf } from "./options.ts"
 import { checkMethod, Refusal } from "./problem.ts"
-import { startedResponse } from "./runs.ts"
-
-interface Callee {
-  readonly type: string
-  readonly key: string
-  readonly method: ApiMethod
-}
+import { answerStart } from "./runs.ts"
+import { methodOf } from "./target.ts"
 
 /** Calls a method, or starts a run of a workflow. The call goes on if the HTTP caller disconnects. */
 export async function answerCall(
   exchange: Exchange,
   client: DynamicClient,
-  { type, key, method }: Callee,
+  target: TargetOf<"call">,
 ): Promise<Response> {
   const { request, caller } = exchange
+  const method = await methodOf(client, target)
   const isCommand = method.kind === "command"
   exchange.target = method.target
   if (isCommand)
     checkMethod(request, "POST", method.workflow ? "The method is a workflow. " : "The method is a command. ")
   else checkMethod(request, "GET, POST")
-  const options = callOptionsOf(request.headers, method)
-  const args = await readArguments(exchange, method)
+  const options = withUserKey(callOptionsOf(request.headers, method), exchange)
+  const args = await target.args()
   caller.beginCall()
   try {
     if (isCommand) exchange.worstEffect = "unknown"
-    const { result, session } = await client.call(type, key, method.name, args, options)
-    if (method.workflow !== undefined) return startedResponse(String(result), exchange.basePath, session)
+    const { result, session } = await client.call(target.class, target.key, method.name, args, options)
+    if (method.workflow !== undefined) return await answerStart(exchange, client.run(String(result)), session)
     return jsonResponse(result === undefined ? undefined : JSON.stringify(toJson(result)), session)
   } catch (cause) {
     if (cause instanceof LockstepError) exchange.session = client.sessionAfter(cause) ?? ""
@@ -41,5 +38,15 @@ export async function answerCall(
     )
   } finally {
     caller.endCall()
+  }
+}
+
+/** The replicas know only the caller. With the same idempotency key, one user would get another's result. */
+function withUserKey(options: CallOptions, { user }: Exchange): CallOptions {
+  const { idempotencyKey } = options
+  if (user === undefined || idempotencyKey === undefined) return options
+  return {
+    ...options,
+    idempotencyKey: hash("sha256", JSON.stringify([user.name, idempotencyKey]), "base64url"),
   }
 }

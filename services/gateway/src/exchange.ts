@@ -1,15 +1,25 @@
 import type { Caller } from "./caller.ts"
 import type { GatewayLimits } from "./options.ts"
+import type { User } from "./users.ts"
+
+/** A request, and the limits within which it is read. */
+export interface Incoming {
+  readonly request: Request
+  readonly limits: GatewayLimits
+}
+
+/** The permission to serve a request. */
+export interface Grant {
+  readonly caller: Caller
+  readonly user?: User | undefined
+  /** The time after which an event stream must end, so that its request is authorized again. */
+  readonly streamMsMax?: number | undefined
+}
 
 /** An admitted request. A route updates the last three fields, which describe a failure. */
-export interface Exchange {
-  readonly request: Request
-  /** The percent-encoded path, without the base path. */
-  readonly path: string
+export interface Exchange extends Incoming, Grant {
   /** The path under which the gateway is mounted, or `""`. */
   readonly basePath: string
-  readonly caller: Caller
-  readonly limits: GatewayLimits
   /** The class or method, once it is known to exist. */
   target: string | undefined
   /** `"unknown"` once a command has been passed to the client. */

@@ -1,17 +1,23 @@
 import { Hono } from "hono"
 import type { DynamicClient } from "lockstep/dynamic"
 import { type Access, accessOf } from "./access.ts"
-import { answerActors } from "./actors.ts"
-import { answerEvents } from "./events.ts"
-import { type Exchange, jsonResponse } from "./exchange.ts"
+import { Authorizer } from "./authorizer.ts"
+import { answerCall } from "./call.ts"
+import type { Caller } from "./caller.ts"
+import { answerEvents, retryResponse } from "./events.ts"
+import { type Exchange, type Grant, jsonResponse } from "./exchange.ts"
 import { type FailureListener, failureListenerOf } from "./failure-log.ts"
+import { answerKeys } from "./keys.ts"
 import { resolveLimits } from "./limits.ts"
 import { DocumentCache } from "./openapi/document.ts"
-import type { Gateway, GatewayLimits, GatewayOptions } from "./options.ts"
+import type { Gateway, GatewayLimits, GatewayOptions, GatewayTarget } from "./options.ts"
+import { Origins } from "./origins.ts"
 import { checkMethod, problemOf, problemResponse, quote, Refusal } from "./problem.ts"
 import { Readiness } from "./readiness.ts"
-import { answerRuns } from "./runs.ts"
-import { normalizeBasePath, pathOf } from "./url.ts"
+import { answerRun } from "./runs.ts"
+import { parseActorsPath, parseEventsPath, parseRunsPath, type TargetParser } from "./target.ts"
+import { annotate, withTelemetry } from "./telemetry.ts"
+import { normalizeBasePath, pathOf, publicBasePathOf } from "./url.ts"
 
 /**
  * Returns the HTTP API of a project as a fetch handler, for any server that takes one. The gateway needs none of
@@ -38,23 +44,19 @@ export function createGateway(options: GatewayOptions): Gateway {
   const [limits, basePath] = [resolveLimits(options), normalizeBasePath(options.basePath)]
   const access = accessOf(options, limits)
   const onError = failureListenerOf(options)
+  const [origins, authorizer] = [new Origins(options), new Authorizer(options, access.permanent, limits)]
   const readiness = new Readiness(access.permanent, onError)
-  const documents = new DocumentCache()
-  const shared = { access, basePath, limits, onError }
+  const [documents, isOpen] = [new DocumentCache(), options.callers === "open"]
+  const shared = { origins, access, authorizer, documents, isOpen, basePath, limits, onError }
 
   // Hono would decode `%25` and `%2F` differently from other escapes, so the routes get the raw path.
   const app = new Hono({ getPath: ({ url }) => pathOf(url, basePath) })
-  const route = (path: string, answer: Answer): unknown =>
-    app.all(path, ({ req }) => handle(shared, req.raw, req.path, answer))
-  route("/actors/*", answerActors)
-  route("/runs/*", answerRuns)
-  route("/events/*", answerEvents)
-  route("/openapi.json", async ({ request }, client) => {
-    checkMethod(request, "GET")
-    return jsonResponse(
-      documents.textOf(await client.describe(), { basePath, isOpen: options.callers === "open" }),
-    )
-  })
+  const route = (path: string, parse: TargetParser): unknown =>
+    app.all(path, ({ req }) => handle(shared, req.raw, req.path, parse))
+  route("/actors/*", parseActorsPath)
+  route("/runs/*", parseRunsPath)
+  route("/events/*", parseEventsPath)
+  route("/openapi.json", () => ({ kind: "openapi" }))
   app.all("/healthz", ({ req }) => probe(req.raw, () => undefined))
   app.all("/readyz", ({ req }) => probe(req.raw, () => readiness.check()))
   app.notFound(({ req }) => {
@@ -74,33 +76,75 @@ export function createGateway(options: GatewayOptions): Gateway {
     readiness.close()
     return (closing ??= access.close())
   }
-  return { fetch: (request) => Promise.resolve(app.fetch(request)), close, [Symbol.asyncDispose]: close }
+  const handler = origins.withCors((request) => Promise.resolve(app.fetch(request)))
+  const fetch = withTelemetry(handler, { basePath, traceKeys: options.connect.traceKeys })
+  return { fetch, close, [Symbol.asyncDispose]: close }
 }
 
-type Answer = (exchange: Exchange, client: DynamicClient) => Promise<Response>
-
 interface Shared {
+  readonly origins: Origins
   readonly access: Access
+  readonly authorizer: Authorizer
+  readonly documents: DocumentCache
+  readonly isOpen: boolean
   readonly basePath: string
   readonly limits: GatewayLimits
   readonly onError: FailureListener
 }
 
 /** Admits a request, answers it, and turns any error into a problem. */
-async function handle(shared: Shared, request: Request, path: string, answer: Answer): Promise<Response> {
-  const { access, basePath, limits, onError } = shared
+async function handle(
+  shared: Shared,
+  request: Request,
+  path: string,
+  parse: TargetParser,
+): Promise<Response> {
+  const { origins, access, authorizer, basePath, limits, onError } = shared
+  let caller: Caller | undefined
   let exchange: Exchange | undefined
   try {
-    const caller = access.identify(request)
-    exchange = { request, path, basePath, caller, limits, target: undefined, worstEffect: "no", session: "" }
-    caller.admit()
-    return await answer(exchange, caller.client ?? (await caller.connect()))
+    origins.check(request, path)
+    caller = access.identify(request)
+    caller?.admit()
+    const reader = caller?.client ?? (await (caller?.connect() ?? authorizer.clientFor(request)))
+    const target = await parse({ request, limits }, path, reader)
+    const grant: Grant = caller === undefined ? await authorizer.admit(request, target) : { caller }
+    caller = grant.caller
+    exchange = { request, basePath, limits, target: undefined, worstEffect: "no", session: "", ...grant }
+    return await answer(shared, exchange, caller.client ?? (await caller.connect()), target)
   } catch (error) {
     const problem = problemOf(error, exchange?.worstEffect ?? "no")
+    annotate(request, { problem: problem.code })
     if (problem.status >= 500)
-      onError(error, { status: problem.status, caller: exchange?.caller.name, target: exchange?.target })
+      onError(error, { status: problem.status, caller: caller?.name, target: exchange?.target })
     const session = exchange?.session ? { "lockstep-session": exchange.session } : undefined
-    return problemResponse(problem, error instanceof Refusal ? error.headers : session)
+    const retry = parse === parseEventsPath ? retryResponse(request, problem) : undefined
+    return retry ?? problemResponse(problem, error instanceof Refusal ? error.headers : session)
+  } finally {
+    annotate(request, { caller: caller?.name, target: exchange?.target })
+  }
+}
+
+function answer(
+  { documents, isOpen }: Shared,
+  exchange: Exchange,
+  client: DynamicClient,
+  target: GatewayTarget,
+): Response | Promise<Response> {
+  switch (target.kind) {
+    case "call":
+      return answerCall(exchange, client, target)
+    case "keys":
+      return answerKeys(exchange, client, target)
+    case "events":
+      return answerEvents(exchange, client, target)
+    case "run":
+      return answerRun(exchange, client, target)
+    case "openapi": {
+      checkMethod(exchange.request, "GET")
+      const basePath = publicBasePathOf(exchange.request, exchange.basePath)
+      return jsonResponse(documents.textOf(client.api, { basePath, isOpen }))
+    }
   }
 }
 

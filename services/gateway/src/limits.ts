@@ -6,10 +6,13 @@ const DEFAULT_LIMITS: GatewayLimits = {
   requestsPerSecond: 1000,
   streamsMax: 100,
   heartbeatMs: 15_000,
+  userRequestsPerSecond: 100,
+  userStreamsMax: 20,
+  reauthorizeMs: 300_000,
 }
 
 /** Fills in the defaults. Throws TypeError for an invalid or unknown limit. */
-export function resolveLimits({ limits = {}, callers }: GatewayOptions): GatewayLimits {
+export function resolveLimits({ limits = {}, callers, authorize }: GatewayOptions): GatewayLimits {
   const given = Object.entries(limits).filter(([, value]) => value !== undefined)
   for (const [name, value] of given) {
     if (!Object.hasOwn(DEFAULT_LIMITS, name))
@@ -19,7 +22,8 @@ export function resolveLimits({ limits = {}, callers }: GatewayOptions): Gateway
     checkLimit(`limits.${name}`, value)
   }
   const open = callers === "open" ? { requestsPerSecond: Number.POSITIVE_INFINITY } : undefined
-  return { ...DEFAULT_LIMITS, ...open, ...Object.fromEntries(given) }
+  const shared = authorize === undefined ? undefined : { streamsMax: 10_000 }
+  return { ...DEFAULT_LIMITS, ...open, ...shared, ...Object.fromEntries(given) }
 }
 
 export function checkLimit(name: string, value: unknown): void {

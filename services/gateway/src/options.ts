@@ -9,6 +9,21 @@ export interface GatewayOptions {
    * requests whose `Host` is a loopback name, and takes the caller's name from the header `Lockstep-Caller`.
    */
   readonly callers: ReadonlyArray<GatewayCaller> | "open"
+  /**
+   * Decides each request that has no caller's token, such as a browser's. It reads the body only with `target.args()`. If it
+   * throws, or takes more than 10 seconds, the status is 500. Default: such a request gets 401.
+   */
+  readonly authorize?: (request: Request, target: GatewayTarget) => Authorization | Promise<Authorization>
+  /**
+   * The origins whose pages may call the gateway, also with cookies, such as `"https://shop.example"`. The entry
+   * `"loopback"` stands for every port of `localhost`, `127.0.0.1` and `[::1]`. Default: none.
+   */
+  readonly origins?: ReadonlyArray<string>
+  /**
+   * The methods that anyone may call without a token, each with the caller that it is called as, such as
+   * `{ "Billing.receive": "stripe" }`. Each method must take an `HttpRequest`, and check its signature.
+   */
+  readonly webhooks?: Readonly<Record<string, string>>
   /** The path under which the handler is mounted, such as `"/api"`. Default: the root. */
   readonly basePath?: string
   /** Overrides for the default limits. */
@@ -17,12 +32,48 @@ export interface GatewayOptions {
   readonly onError?: (error: unknown, request: FailedRequest) => void
 }
 
+/**
+ * The subject of a request, with its names decoded. The gateway serves exactly this target. Its class, method or
+ * run need not exist. `args()` returns a call's arguments in order, before any schema has transformed them.
+ */
+export type GatewayTarget =
+  | {
+      readonly kind: "call"
+      readonly class: string
+      readonly key: string
+      readonly method: string
+      readonly args: () => Promise<ReadonlyArray<unknown>>
+    }
+  | { readonly kind: "keys"; readonly class: string; readonly key?: undefined; readonly prefix: string }
+  | { readonly kind: "events"; readonly class: string; readonly key: string | undefined }
+  | {
+      readonly kind: "run"
+      readonly class: string
+      readonly key: string
+      readonly id: string
+      readonly action: "status" | "cancel"
+    }
+  | { readonly kind: "openapi"; readonly class?: undefined; readonly key?: undefined }
+
+export type TargetOf<Kind> = Extract<GatewayTarget, { readonly kind: Kind }>
+
+/**
+ * The answer of `authorize`. `caller` is one of the gateway's callers. A `user` has limits and idempotency keys of
+ * its own. `refuse` is the response's status, and `detail` its explanation.
+ */
+export type Authorization =
+  | { readonly caller: string; readonly user?: string | undefined; readonly refuse?: undefined }
+  | { readonly refuse: 401 | 403; readonly detail?: string | undefined }
+
 /** A caller that may use the gateway. Each caller has its own connection. */
 export interface GatewayCaller {
   /** The caller's name, as in `allow` lists. A group that requires signed messages takes it from the key. */
   readonly name: string
-  /** The results of {@link hashToken} for the caller's bearer tokens. Give two while a token is rotated. */
-  readonly tokenHashes: ReadonlyArray<string>
+  /**
+   * The results of {@link hashToken} for the caller's bearer tokens. Give two while a token is rotated. A caller for
+   * `authorize` or `webhooks` needs none.
+   */
+  readonly tokenHashes?: ReadonlyArray<string>
   /** The caller's own login, such as `{ keyFile }`. Overrides the gateway's `connect` options. */
   readonly connect?: Partial<Omit<DynamicConnectOptions, "callerName">>
   /** Overrides `limits.requestsPerSecond` for this caller. */
@@ -37,10 +88,16 @@ export interface GatewayLimits {
   readonly depthMax: number
   /** The requests of each caller per second, and the size of a burst. Default: 1,000, or no limit if open. */
   readonly requestsPerSecond: number
-  /** The open event streams and waits for runs of each caller. Default: 100. */
+  /** The open event streams and waits for runs of each caller. Default: 100, or 10,000 with `authorize`. */
   readonly streamsMax: number
   /** The interval between the heartbeats of an event stream. Default: 15,000. */
   readonly heartbeatMs: number
+  /** The requests of each `user` of `authorize` per second, and the size of a burst. Default: 100. */
+  readonly userRequestsPerSecond: number
+  /** The open event streams and waits for runs of each `user` of `authorize`. Default: 20. */
+  readonly userStreamsMax: number
+  /** The duration of an event stream that `authorize` has allowed. An `EventSource` then reconnects. Default: 300,000. */
+  readonly reauthorizeMs: number
 }
 
 /** The request that `onError` reports. Holds no key, argument or token. */

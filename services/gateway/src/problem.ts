@@ -4,7 +4,8 @@ import { InvalidJson, toJson, UnknownTarget } from "lockstep/dynamic"
 /** The status and title of each problem that the gateway itself finds. `httpProblemOf` has those of calls. */
 const KINDS = {
   InvalidRequest: [400, "The request is malformed"],
-  Unauthorized: [401, "The request has no valid token"],
+  Unauthorized: [401, "The request has no valid credentials"],
+  Forbidden: [403, "The caller is not allowed"],
   ForeignOrigin: [403, "The request comes from another origin"],
   NotFound: [404, "There is no such route, class or method"],
   UnknownRun: [404, "There is no such run"],
@@ -80,6 +81,13 @@ export function checkMethod({ method }: Request, allowed: "GET" | "POST" | "GET,
     throw new Refusal("MethodNotAllowed", `${hint}Use ${allowed.replace(", ", " or ")}, not ${method}.`, {
       headers: { allow },
     })
+}
+
+export function unknownRunRefusal(id: string): Refusal {
+  return new Refusal(
+    "UnknownRun",
+    `There is no run ${quote(id)}. Use the id that its start returned. A run is forgotten at most a day after its end.`,
+  )
 }
 
 /** Returns a caller's text for use in a message, in quotes and of bounded length. */

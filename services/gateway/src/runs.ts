@@ -1,21 +1,23 @@
 import { ActorError, InvalidArgument, type RunHandle, type RunStatus } from "lockstep"
 import { type DynamicClient, toJson } from "lockstep/dynamic"
 import { type Exchange, jsonResponse } from "./exchange.ts"
-import { checkMethod, quote, Refusal } from "./problem.ts"
+import type { TargetOf } from "./options.ts"
+import { checkMethod, Refusal, unknownRunRefusal } from "./problem.ts"
 import { reserveStream } from "./stream-slot.ts"
 import { queryOf } from "./query.ts"
-import { segmentsOf } from "./url.ts"
+import { publicBasePathOf } from "./url.ts"
 
 /** The longest wait. Common proxies end a silent request after a minute. */
 export const WAIT_SECONDS_MAX = 50
 
 /** Answers `/runs/{id}` and `/runs/{id}/cancel`. */
-export async function answerRuns(exchange: Exchange, client: DynamicClient): Promise<Response> {
+export async function answerRun(
+  exchange: Exchange,
+  client: DynamicClient,
+  { id, action }: TargetOf<"run">,
+): Promise<Response> {
   const { request, caller } = exchange
-  const [id = "", ...rest] = segmentsOf(exchange.path.slice("/runs/".length).replace(/\/$/, ""))
-  const isCancel = rest.length === 1 && rest[0] === "cancel"
-  if (id === "" || (rest.length > 0 && !isCancel))
-    throw new Refusal("NotFound", "A run's paths are /runs/{id} and /runs/{id}/cancel.")
+  const isCancel = action === "cancel"
   if (isCancel) checkMethod(request, "POST")
   else checkMethod(request, "GET", "To cancel the run, POST to /runs/{id}/cancel. ")
   if (queryOf(request.url).size > 0)
@@ -30,21 +32,22 @@ export async function answerRuns(exchange: Exchange, client: DynamicClient): Pro
     const status = await (isCancel ? run.cancel() : statusAfterWait(exchange, run))
     return jsonResponse(JSON.stringify(toJson(status)))
   } catch (cause) {
-    if (!isUnknownRun(cause)) throw cause
-    throw new Refusal(
-      "UnknownRun",
-      `There is no run ${quote(id)}. Use the id that its start returned. A run is forgotten at most a day after its end.`,
-    )
+    throw isUnknownRun(cause) ? unknownRunRefusal(id) : cause
   } finally {
     caller.endCall()
   }
 }
 
-/** Returns the response to the start of a run. The URLs are relative, because a proxy may change the host. */
-export function startedResponse(id: string, basePath: string, session: string): Response {
-  const statusUrl = `${basePath}/runs/${encodeURIComponent(id)}`
-  return new Response(JSON.stringify({ id, statusUrl, cancelUrl: `${statusUrl}/cancel` }), {
-    status: 202,
+/** Answers the start of a run. The URLs are relative, because a proxy may change the host. */
+export async function answerStart(exchange: Exchange, run: RunHandle, session: string): Promise<Response> {
+  const [{ request, basePath }, { id }] = [exchange, run]
+  const statusUrl = `${publicBasePathOf(request, basePath)}/runs/${encodeURIComponent(id)}`
+  // The run has started, so its caller must learn the id even if the wait fails.
+  const status =
+    waitMsOf(request.headers) > 0 ? await statusAfterWait(exchange, run).catch(() => undefined) : undefined
+  const ended = status?.endedMs === undefined ? undefined : status
+  return new Response(JSON.stringify(toJson({ id, ...ended, statusUrl, cancelUrl: `${statusUrl}/cancel` })), {
+    status: ended === undefined ? 202 : 200,
     headers: {
       "content-type": "application/json",
       "cache-control": "no-store",

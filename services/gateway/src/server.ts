@@ -6,9 +6,10 @@ import type { AddressInfo } from "node:net"
 import type { Duplex } from "node:stream"
 import { getRequestListener } from "@hono/node-server"
 import { createGateway } from "./gateway.ts"
-import { isLoopback } from "./loopback.ts"
+import { isLoopback } from "./origins.ts"
 import type { Gateway, GatewayServer, ServeOptions } from "./options.ts"
 import { PROBLEM_TYPE, problemOf, problemResponse, Refusal } from "./problem.ts"
+import { reportUnparsed } from "./telemetry.ts"
 import { escapeDotSegments, normalizeBasePath } from "./url.ts"
 
 /**
@@ -27,10 +28,18 @@ import { escapeDotSegments, normalizeBasePath } from "./url.ts"
  */
 export async function serveGateway(options: ServeOptions): Promise<GatewayServer> {
   const { host = "127.0.0.1", tls } = options
+  const scheme = tls === undefined ? "http" : "https"
   checkExposure(host, options)
   const server = createServer(tls).on("clientError", answerClientError)
   const gateway = createGateway(options)
-  const listener = getRequestListener(gateway.fetch, { errorHandler: answerInvalidUrl })
+  // HTTP/1.0 needs no Host header, and the probes of load balancers often have none.
+  const listener = getRequestListener(gateway.fetch, {
+    hostname: "localhost",
+    errorHandler: () => answerInvalidUrl(scheme),
+  })
+  // The HTTP server itself knows a socket only after its TLS handshake.
+  const sockets = new Set<Duplex>()
+  server.on("connection", (socket) => sockets.add(socket.once("close", () => sockets.delete(socket))))
   server.on("request", (incoming, outgoing) => {
     incoming.url = escapeDotSegments(incoming.url ?? "/")
     void listener(incoming, outgoing)
@@ -43,9 +52,9 @@ export async function serveGateway(options: ServeOptions): Promise<GatewayServer
   }
   const { port } = server.address() as AddressInfo // a TCP server
   const authority = `${/^[^[]*:/.test(host) ? `[${host}]` : host}:${port}`
-  const url = `${tls === undefined ? "http" : "https"}://${authority}${normalizeBasePath(options.basePath)}`
+  const url = `${scheme}://${authority}${normalizeBasePath(options.basePath)}`
   let closing: Promise<void> | undefined
-  const close = (): Promise<void> => (closing ??= shutDown(server, gateway))
+  const close = (): Promise<void> => (closing ??= shutDown(server, gateway, sockets))
   return { url, port, close, [Symbol.asyncDispose]: close }
 }
 
@@ -73,9 +82,10 @@ function createServer(tls: ServeOptions["tls"]): Server {
   try {
     return createHttpsServer({
       ...TIMEOUTS,
+      handshakeTimeout: TIMEOUTS.headersTimeout,
       cert: readFileSync(tls.certFile),
       key: readFileSync(tls.keyFile),
-    })
+    }).prependListener("tlsClientError", (_, socket) => socket.destroy())
   } catch (cause) {
     throw new TypeError(
       `The gateway cannot use the certificate ${tls.certFile} with the key ${tls.keyFile} (${cause instanceof Error ? cause.message : String(cause)}). Give a matching pair in PEM format.`,
@@ -84,10 +94,12 @@ function createServer(tls: ServeOptions["tls"]): Server {
   }
 }
 
-function answerInvalidUrl(): Response {
+function answerInvalidUrl(scheme: "http" | "https"): Response {
   const detail =
     "The URL or the Host header is malformed. Percent-encode each key, such as a backslash as %5C."
-  return problemResponse(problemOf(new Refusal("InvalidRequest", detail), "no"))
+  const problem = problemOf(new Refusal("InvalidRequest", detail), "no")
+  reportUnparsed(problem, scheme)
+  return problemResponse(problem)
 }
 
 /** Replaces Node's empty responses to a request that cannot be parsed. */
@@ -103,6 +115,7 @@ function answerClientError({ code }: NodeJS.ErrnoException, socket: Duplex): voi
   )
     return void socket.destroy()
   const problem = problemOf(clientRefusalOf(code), "no")
+  reportUnparsed(problem, "encrypted" in socket ? "https" : "http")
   const body = JSON.stringify(problem)
   const head = [
     `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status]}`,
@@ -127,11 +140,11 @@ function clientRefusalOf(code: string | undefined): Refusal {
 /** The time that callers have to read their last responses. */
 const FLUSH_MS = 2000
 
-async function shutDown(server: Server, gateway: Gateway): Promise<void> {
+async function shutDown(server: Server, gateway: Gateway, sockets: ReadonlySet<Duplex>): Promise<void> {
   const closed = new Promise((resolve) => server.close(resolve))
   await gateway.close()
   const sweep = setInterval(() => server.closeIdleConnections(), 10)
-  const cutOff = setTimeout(() => server.closeAllConnections(), FLUSH_MS)
+  const cutOff = setTimeout(() => sockets.forEach((socket) => socket.destroy()), FLUSH_MS)
   await closed
   clearInterval(sweep)
   clearTimeout(cutOff)

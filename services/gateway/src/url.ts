@@ -10,10 +10,23 @@ export function pathOf(url: string, basePath: string): string {
 
 /** Returns the base path with a leading slash and no trailing one, or `""`. Throws TypeError. */
 export function normalizeBasePath(basePath = ""): string {
-  const path = `/${basePath}`.replaceAll(/\/+/g, "/").replace(/\/$/, "")
-  if (!/^(?:\/(?!\.\.?(?:\/|$))[\w.~-]+)*$/.test(path))
-    throw new TypeError(`basePath must be a path such as "/api/v1"; got ${JSON.stringify(basePath)}.`)
-  return path
+  const path = prefixOf(basePath)
+  if (path !== undefined) return path
+  throw new TypeError(`basePath must be a path such as "/api/v1"; got ${JSON.stringify(basePath)}.`)
+}
+
+/**
+ * Returns the base path as the HTTP caller sees it, with the prefix that a proxy has removed. A caller that sends the
+ * header itself changes only the paths in its own response.
+ */
+export function publicBasePathOf({ headers }: Request, basePath: string): string {
+  const prefix = prefixOf(headers.get("x-forwarded-prefix")?.replaceAll(/\s*,\s*/g, "/") ?? "") ?? ""
+  return prefix.endsWith(basePath) ? prefix : prefix + basePath
+}
+
+function prefixOf(text: string): string | undefined {
+  const path = `/${text}`.replaceAll(/\/+/g, "/").replace(/\/$/, "")
+  return /^(?:\/(?!\.\.?(?:\/|$))[\w.~-]+)*$/.test(path) ? path : undefined
 }
 
 /** Splits and decodes a path. URL parsers remove the segments `.` and `..`, so `=.` and `=..` stand for them. */

@@ -286,7 +286,11 @@ describe("a run", () => {
     })
     const ask = (path: string, init: RequestInit) =>
       gateway.fetch(new Request(`http://localhost${path}`, { headers: { ...web, ...prefer }, ...init }))
-    const started = await ask("/api/actors/bank/Account/patient/save", { method: "POST", body: "[1]" })
+    const started = await ask("/api/actors/bank/Account/patient/save", {
+      method: "POST",
+      body: "[1]",
+      headers: web,
+    })
     const location = started.headers.get("location") ?? ""
     expect(location).toMatch(/^\/api\/runs\/run_/)
     // One of two waits is over the limit. Its refusal shows that the other has begun.

@@ -20,6 +20,7 @@ export const devCommand = Command.make(
       "gateway-port",
       "Port of the HTTP gateway (default: the previous port, or a free one)",
     ),
+    cors: switchFlag("cors", "Let web pages on any port of localhost call the gateway"),
     tracePort: portFlag(
       "trace-port",
       "Port that accepts your own spans (default: the previous port, or a free one)",

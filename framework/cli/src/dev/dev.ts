@@ -22,6 +22,7 @@ import { RUNNING_FILE, type RunningDev } from "../deployment/running-dev.ts"
 
 interface DevOptions {
   readonly file: string | undefined
+  readonly cors: boolean
   readonly fresh: boolean
   readonly port: number
   readonly pagePort: number
@@ -93,7 +94,7 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
     const next = `fix the error, or delete the saved state: lockstep dev ${file} --fresh`
     throw new Failure("failed", errorMessageOf(cause), next)
   })
-  await using gateway = await startGateway({ servers, group }, await ports.take("gateway-port"))
+  await using gateway = await startGateway({ servers, group }, await ports.take("gateway-port"), options)
   const addresses = { servers, page: page.url, gateway: gateway.url }
   const followGroups = async (): Promise<void> => {
     const groups = namesOf(replicas)
@@ -127,8 +128,9 @@ function serverConfigOf(group: string): string {
 async function startGateway(
   connect: { readonly servers: string; readonly group: string },
   port: number,
+  { cors }: DevOptions,
 ): Promise<AsyncDisposable & { readonly url: string }> {
-  const gateway = await serveGateway({ connect, callers: "open", port })
+  const gateway = await serveGateway({ connect, callers: "open", port, origins: cors ? ["loopback"] : [] })
   // Ctrl-C has stopped the nats-server too, so calls in progress would wait for their deadlines.
   return { url: gateway.url, [Symbol.asyncDispose]: () => Promise.race([gateway.close(), sleep(500)]) }
 }

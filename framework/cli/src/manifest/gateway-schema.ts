@@ -7,6 +7,13 @@ const flag = z.preprocess(
   z.boolean("must be true or false"),
 )
 
+const origin = z
+  .string()
+  .refine(
+    (text) => text === "loopback" || (/^[\w+.-]+:\/\/[^/?#*@]+\/?$/.test(text) && URL.canParse(text)),
+    "must be a scheme and a host, such as https://shop.example, without a path or a wildcard",
+  )
+
 const limits = z
   .strictObject({
     bodyBytes: sizeFrom(1, "must be a size, such as 64KiB").describe("Size of a request's body."),
@@ -38,6 +45,16 @@ export const GatewaySchema = z
       .array(host)
       .default([])
       .describe("Further names for the certificate, such as a load balancer's."),
+    basePath: z
+      .string()
+      .regex(/^\/?(?:(?!\.\.?(?:\/|$))[\w.~-]+(?:\/|$))*$/, "must be a path, such as /api")
+      .optional()
+      .describe("Path under which the routes are served. Default: the root."),
+    origins: z.array(origin).optional().describe("Origins whose web pages may call the gateway."),
+    webhooks: z
+      .record(z.string(), name)
+      .optional()
+      .describe("Methods that need no token, as Class.method, each with the caller that it is called as."),
     // An empty value means the defaults, because deleting the last limit leaves one.
     limits: z.preprocess((value) => (value === "" ? {} : value), limits).optional(),
   })

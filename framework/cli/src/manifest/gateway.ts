@@ -36,6 +36,9 @@ export function* findGatewayErrors(written: Manifest): Generator<string> {
     for (const [i, name] of gateway[list].entries())
       if (gateway[list].indexOf(name) < i)
         yield `${placeOf("gateway", list, i)}: gateway.${list} lists ${name} twice`
+  for (const [method, name] of Object.entries(gateway.webhooks ?? {}))
+    if (!/.\../.test(method) || !gateway.callers.includes(name))
+      yield `${placeOf("gateway", "webhooks", method)}: gateway.webhooks must map a Class.method to one of gateway.callers; got ${method}: ${name}`
   if (gateway.listen !== undefined && gateway.listen !== "localhost" && isIP(gateway.listen) === 0)
     yield `${placeOf("gateway", "listen")}: gateway.listen must be an IP address of the hosts, such as 127.0.0.1`
   yield* findExposureErrors(manifest, listenAddressOf(gateway))

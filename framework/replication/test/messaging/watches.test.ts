@@ -71,6 +71,24 @@ describe.each([{ old: [] }, { old: [0] }, { old: [0, 1, 2] }])(
       expect(client.subscribe("a", subscriber.start).subscriber.error).toBeInstanceOf(CursorExpired)
     })
 
+    it("advances its cursor past other actors' events, but never past its own, whatever a liar says", () => {
+      const { rig, client } = setUp(old, 5000)
+      rig.replica(2).tamper = (reply) => ({ ...reply, quiet: 1000 })
+      const { subscriber } = client.subscribe("a")
+      const cursors: Array<string> = []
+      for (const event of numbers(40)) {
+        rig.emit([["other", event]])
+        client.run()
+        subscriber.advance((cursor) => cursors.push(cursor))
+      }
+      rig.emit(of(1))
+      subscriber.advance((cursor) => cursors.push(cursor))
+      client.run()
+      expect(new Set(cursors).size).toBe(cursors.length)
+      const resumed = client.subscribe("a", cursors.at(-1))
+      expect([resumed.events, resumed.subscriber.error]).toEqual([[1], undefined])
+    })
+
     it("expires if it has missed a trimmed event, although a liar says that there was none", () => {
       const { rig, client } = setUp(old, 5000)
       rig.replica(2).tamper = (reply) => ({ ...reply, quiet: 1000 })

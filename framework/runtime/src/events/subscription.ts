@@ -33,6 +33,11 @@ export interface EventSubscription<Event = unknown>
    * Overloaded if the subscription ends first.
    */
   readonly started: Promise<string>
+  /**
+   * Asks for a newer cursor while the loop waits. With a `key`, the last cursor expires once the later events of other
+   * actors are trimmed. `onCursor` gets a cursor after those. It is not called if there is none, or an event comes first.
+   */
+  advance(onCursor: (cursor: string) => void): void
 }
 
 /** The events to read, by the name of their class. */
@@ -81,6 +86,13 @@ export class Subscription<Event> implements EventSubscription<Event> {
 
   get started(): Promise<string> {
     return this.#started.promise
+  }
+
+  advance(onCursor: (cursor: string) => void): void {
+    const subscriber = this.#running?.subscriber
+    // An error of the callback must not unwind the protocol. The microtask still precedes the next event.
+    if (this.#waiting !== undefined && subscriber instanceof KeySubscriber)
+      subscriber.advance((cursor) => queueMicrotask(() => this.#ended === undefined && onCursor(cursor)))
   }
 
   [Symbol.asyncIterator](): AsyncIterator<ReceivedEvent<Event>> {

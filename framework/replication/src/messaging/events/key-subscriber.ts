@@ -1,5 +1,6 @@
 import { asBuffer, type Partition } from "@lockstep/core"
-import { cursorPrefixOf, type EventMark, formatMark } from "./cursor.ts"
+import type { ChannelPosition } from "../../outbox/batch.ts"
+import { cursorPrefixOf, type EventMark, formatMark, markOf } from "./cursor.ts"
 import { CursorDiverged, CursorExpired } from "./errors.ts"
 import type { KeyEvent, WatchAnswer, WatchQuestion } from "./poll.ts"
 import { type EventSubscriberOptions, startsOf, type VotedEvent } from "./subscriber.ts"
@@ -12,7 +13,7 @@ import {
   startMarkOf,
   type SubscriptionError,
 } from "./agreement.ts"
-import type { Asker, Watcher } from "./watcher.ts"
+import type { AskedQuestion, Asker, Watcher } from "./watcher.ts"
 
 interface KeySubscriberOptions extends Pick<
   EventSubscriberOptions,
@@ -40,7 +41,10 @@ export class KeySubscriber {
   #start: string | undefined
   #hasRead = false
   #error: SubscriptionError | undefined
-  #withdraw: (() => void) | undefined
+  #asked: AskedQuestion | undefined
+  /** The question of `advance()`, and the last batch that it has passed. */
+  #advancing: AskedQuestion | undefined
+  #advanced = 0
 
   /** Throws InvalidArgument if `after` is not a cursor for these events. */
   constructor(options: KeySubscriberOptions) {
@@ -66,23 +70,41 @@ export class KeySubscriber {
 
   /** Asks for the start or for the next events, unless a question is open. */
   ask(): void {
-    if (this.#withdraw !== undefined || this.#error !== undefined) return
+    if (this.#asked !== undefined || this.#error !== undefined) return
     if (this.#mark === undefined) return this.#locate(numberToLocate(this.#place.start, [], 1), new Map())
     this.#ask({ _tag: "Read", key: this.#options.key, after: this.#mark, quiet: 0 }, (answers, quorum) =>
       this.#read([...answers.values()], quorum),
     )
   }
 
-  /** Withdraws the open question. */
+  /** Reports a cursor after the batches in which a quorum has found no event of the actor, unless an event comes first. */
+  advance(onCursor: (cursor: string) => void): void {
+    const [read, { watcher, quorumOf }] = [this.#asked?.current(), this.#options]
+    if (read?._tag !== "Read" || this.#queue.length > 0) return
+    if (read.quiet <= Math.max(read.after.number, this.#advanced)) return
+    const onAnswers: Asker["onAnswers"] = (answers, quorum) => {
+      const agreed = agreedPositionOf(positionsOf(answers), quorum)
+      if (agreed === undefined || agreed.number < read.quiet) return
+      this.#advancing?.withdraw()
+      if (agreed.number > read.quiet) return // the batch has been trimmed meanwhile
+      this.#advanced = agreed.number
+      onCursor(this.#prefix + formatMark(markOf(agreed)))
+    }
+    this.#advancing?.withdraw()
+    this.#advancing = watcher.ask({ _tag: "Locate", number: read.quiet }, { quorumOf, onAnswers })
+  }
+
+  /** Withdraws the open questions. */
   withdraw(): void {
-    this.#withdraw?.()
-    this.#withdraw = undefined
+    this.#asked?.withdraw()
+    this.#advancing?.withdraw()
+    this.#asked = this.#advancing = undefined
   }
 
   #ask(question: WatchQuestion, decide: Asker["onAnswers"]): void {
     const { type, watcher, quorumOf, onChange } = this.#options
     this.withdraw()
-    this.#withdraw = watcher.ask(question, {
+    this.#asked = watcher.ask(question, {
       quorumOf,
       onAnswers: (answers, quorum) => {
         const before = this.#mark
@@ -100,8 +122,7 @@ export class KeySubscriber {
     this.#ask({ _tag: "Locate", number }, (answers, quorum) => {
       for (const [voter, answer] of answers)
         if (answer._tag === "Position" && !heads.has(voter)) heads.set(voter, answer.position.number)
-      const positions = [...answers.values()].flatMap((one) => (one._tag === "Position" ? one.position : []))
-      const agreed = agreedPositionOf(positions, quorum)
+      const agreed = agreedPositionOf(positionsOf(answers), quorum)
       if (agreed === undefined) {
         const next = numberToLocate(this.#place.start, [...heads.values()], quorum)
         return next === number ? undefined : this.#locate(next, heads)
@@ -141,6 +162,10 @@ export class KeySubscriber {
       this.#hasRead = true
     }
   }
+}
+
+function positionsOf(answers: ReadonlyMap<string, WatchAnswer>): ReadonlyArray<ChannelPosition> {
+  return [...answers.values()].flatMap((one) => (one._tag === "Position" ? one.position : []))
 }
 
 function identityOf({ mark, event, trace }: KeyEvent): string {

@@ -23,6 +23,12 @@ export interface Asker {
   readonly onAnswers: (answers: ReadonlyMap<string, WatchAnswer>, quorum: number) => void
 }
 
+export interface AskedQuestion {
+  readonly withdraw: () => void
+  /** Returns the open question. A `Read` has the highest `quiet` that a quorum has confirmed. */
+  readonly current: () => WatchQuestion
+}
+
 interface OpenQuestion extends Asker {
   question: WatchQuestion
   readonly answers: Map<string, WatchAnswer>
@@ -62,17 +68,17 @@ export class Watcher {
     return Math.min(this.#repeatMs, ...Array.from(this.#voters.values(), ({ dueMs }) => dueMs))
   }
 
-  /** Returns the function that withdraws the question. */
-  ask(question: WatchQuestion, asker: Asker): () => void {
+  ask(question: WatchQuestion, asker: Asker): AskedQuestion {
     const id = this.#options.nextId()
     this.#questions.set(id, { ...asker, question, answers: new Map() })
     for (const voter of this.#voters.values()) voter.ask(id)
     this.#options.onAsk?.()
-    return () => {
+    const withdraw = (): void => {
       this.#questions.delete(id)
       this.#undecided.delete(id)
       for (const voter of this.#voters.values()) voter.withdraw(id)
     }
+    return { withdraw, current: () => this.#questionOf(id) }
   }
 
   /** Ignores inputs that are meant for others. */
@@ -165,7 +171,7 @@ export function awaitRun(
   { key, token }: Readonly<Record<"key" | "token", string>>,
   onStop: () => void,
 ): () => void {
-  const withdraw = watcher.ask(
+  const { withdraw } = watcher.ask(
     { _tag: "AwaitRun", key, token },
     {
       quorumOf: (voters) => Math.floor(voters.length / 2) + 1,

@@ -67,7 +67,12 @@ export class KeySubscriptions {
     const subscriber = new KeySubscriber({ ...group, type: this.type, key, after, onChange })
     subscriber.ask()
     this.#step()
-    schedule.after(this.#random.exponential(RESTART_MEAN_MS), "a key's subscriber restarts", () => {
+    const lifeMs = this.#random.exponential(RESTART_MEAN_MS)
+    schedule.after(0.8 * lifeMs, "a key's cursor advances", () => {
+      subscriber.advance((later) => (cursor = later))
+      this.#step()
+    })
+    schedule.after(lifeMs, "a key's subscriber restarts", () => {
       if (this.#world.healedAtMs > 0) return
       subscriber.withdraw()
       this.#subscribe(key, cursor)
