@@ -2,7 +2,7 @@ import { get } from "node:http"
 import { serveConsole } from "@lockstep/console"
 import { Command, connect, host, Replicated, stateMachine } from "lockstep"
 import { startServer } from "lockstep/develop"
-import { expect, it } from "vitest"
+import { expect, it, vi } from "vitest"
 import { observeGroup } from "../../operator/src/readers/status/observer.ts"
 import { formatOverview } from "../src/status/terminal.ts"
 import { LONG_POLL } from "./dev-project.ts"
@@ -49,7 +49,14 @@ it("shows the call with differing results, escapes it, and serves only loopback 
   await using later = await serveConsole({ ...options, observer: latecomer })
   await expect
     .poll(async () => (await fetch(later.url)).text(), LONG_POLL)
-    .toContain('href="/dissent?group=main')
+    .toContain(`href="${new URL(later.url).pathname}dissent?group=main`)
+
+  const statusOf = async (path: string) => (await fetch(new URL(path, page.url))).status
+  const paths = ["/", "/classes", "/page.js", new URL(later.url).pathname, "status.json"]
+  expect(await Promise.all(paths.map(statusOf))).toEqual([403, 403, 403, 403, 200])
+  expect(await statusOf("/status.json")).toBe(process.platform === "linux" ? 200 : 403)
+  using _ = vi.spyOn(process as { getuid(): number }, "getuid").mockReturnValue(54_321)
+  expect(await statusOf("/status.json")).toBe(403)
 
   const statusAs = (name: string) =>
     new Promise(

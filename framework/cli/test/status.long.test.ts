@@ -89,7 +89,7 @@ it("reports the status of a signed group from before its creation until it is do
   expect(healthy.stdout).toMatch(/^r2 +0 +voter +ready .* of 64 MiB +n0 +1 of 1$/ms)
 
   using page = project.start("status", "--page")
-  await expect.poll(() => page.output.stdout, LONG_POLL).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/\n$/)
+  await expect.poll(() => page.output.stdout, LONG_POLL).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/[\w-]{36}\/\n$/)
   expect(await (await fetch(page.output.stdout)).text()).toContain("<title>bank: healthy")
   const view = async ({ output }: typeof page, path: string, method = "GET") => {
     const url = new URL(path, output.stdout)

@@ -178,6 +178,8 @@ export function selectGroup(all: ReadonlyArray<GroupOverview>, name: string | un
 export interface ConsoleOptions {
   /** 0 picks a free port. */
   readonly port: number
+  /** The first segment of every path. Default: a random one. */
+  readonly secret?: string
   /** Returns the current overview of one group, or of each group. The console shows exactly these groups. */
   readonly observer: { look(): Promise<GroupOverview | ReadonlyArray<GroupOverview>> }
   /** The operator's login, for state, dead letters and dissents. */

@@ -1,3 +1,4 @@
+import { randomUUID } from "node:crypto"
 import { resolve } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { serveConsole } from "@lockstep/console"
@@ -40,6 +41,7 @@ interface DevOptions {
  */
 const WATCH_INTERVAL_MS = 100
 const RESTART_INTERVAL_MS = 3000
+const SECRET_FILE = "page-secret"
 const RETRY_ADVICE = "fix the error, then run the same command again"
 
 /** Runs `lockstep dev` until SIGINT or SIGTERM. */
@@ -62,7 +64,7 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
   })
   using ports = new ReservedPorts()
   await ports.reserve(folder, wantedPortsOf(options))
-  if (options.fresh) folder.clear([...PORT_FLAGS, CANDIDATE_BUNDLE_FILE])
+  if (options.fresh) folder.clear([...PORT_FLAGS, SECRET_FILE, CANDIDATE_BUNDLE_FILE])
   const group = chooseDefaultGroup(folder, manifest?.group)
   await using server = await startServer({
     storeDir: folder.path("log"),
@@ -74,6 +76,7 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
   await using activity = await startDevActivity({ servers, port: await ports.take("trace-port") })
   await using page = await serveConsole({
     port: await ports.take("page-port"),
+    secret: consoleSecretOf(folder),
     observer: { look: async () => (await observer.look()).map((one) => withProblem(one, reloader)) },
     operator: { servers },
     caller: { servers, group },
@@ -106,6 +109,13 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
   print(formatBanner({ ...addresses, traces: activity.url, replicas, debug, folder, needs }))
   printStderr(`Ready in ${process.uptime().toFixed(1)} s. Watching ${file}; press Ctrl-C to stop.`)
   return await watch({ server, reloader, replicas, followGroups }, signal)
+}
+
+/** The secret outlasts a restart, like the port, so that an open page goes on. */
+function consoleSecretOf(folder: DevStateFolder): string {
+  const secret = folder.read(SECRET_FILE) || randomUUID()
+  folder.write(SECRET_FILE, secret)
+  return secret
 }
 
 function wantedPortsOf(options: DevOptions): ReadonlyMap<PortFlag, number> {
