@@ -1,5 +1,7 @@
+import { format } from "node:util"
 import { AsyncLocalStorage } from "node:async_hooks"
 import { promiseHooks } from "node:v8"
+import { printableLines } from "@lockstep/core"
 import { mainGlobal } from "./realm.ts"
 
 export type UserCodeKind =
@@ -146,7 +148,8 @@ function enter(scope: AsyncScope): ScopeEntry {
   return { outer }
 }
 
-const print: StrayErrorListener = ({ error }) => console.error(error.message, error.cause)
+const print: StrayErrorListener = ({ error }) =>
+  console.error(printableLines(format("%s", error.message, error.cause)))
 
 /**
  * Takes the stray errors of scopes out of the process's events. A listener could not do that: it would hide them from

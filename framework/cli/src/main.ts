@@ -8,7 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import { CliConfig, CliError, Command, GlobalFlag } from "effect/cli"
 import { splitInspectFlags } from "./dev/command.ts"
-import { print, printStderr } from "./subcommand.ts"
+import { printStderr } from "./subcommand.ts"
 import { SUBCOMMANDS } from "./subcommands.ts"
 
 const lockstep = Command.make("lockstep").pipe(
@@ -30,7 +30,8 @@ async function run(args: ReadonlyArray<string>): Promise<number> {
     Effect.provide([NodeServices.layer, CliConfig.layer({ builtIns })]),
     Effect.runPromiseExit,
   )
-  for (const text of output) (Exit.isSuccess(exit) ? print : printStderr)(text)
+  // The parser's help and errors have colours.
+  for (const text of output) process[Exit.isSuccess(exit) ? "stdout" : "stderr"].write(`${text}\n`)
   if (Exit.isSuccess(exit)) return 0
   const error = Cause.squash(exit.cause)
   if (CliError.isCliError(error)) return EXIT_CODES.usage

@@ -1,3 +1,4 @@
+import { printableLines } from "@lockstep/core"
 import * as Effect from "effect/Effect"
 import { Flag } from "effect/cli"
 
@@ -24,12 +25,12 @@ export function shutdownSignal(): AbortSignal {
   return controller.signal
 }
 
-/** Writes a line of the command's result to stdout. */
+/** Writes a line of the command's result to stdout. Any line may quote a caller, so none controls the terminal. */
 export function print(text: string): void {
-  process.stdout.write(`${text}\n`)
+  process.stdout.write(`${printableLines(text)}\n`)
 }
 
 /** Writes a line of progress or diagnostics to stderr. */
 export function printStderr(text: string): void {
-  process.stderr.write(`${text}\n`)
+  process.stderr.write(`${printableLines(text)}\n`)
 }

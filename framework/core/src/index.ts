@@ -183,3 +183,4 @@ export {
   type VoteStatement,
   type VoteTraceSpanIds,
 } from "./vote.ts"
+export { printable, printableLines } from "./printable.ts"

@@ -78,6 +78,7 @@ export {
   Overloaded,
   SessionExpired,
   type Testimony,
+  printableLines,
 } from "@lockstep/core"
 export {
   GroupMismatch,

@@ -7,6 +7,7 @@ import type { Readable } from "node:stream"
 import { json } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
 import { fileURLToPath } from "node:url"
+import { printableLines } from "@lockstep/core"
 import { killOnParentExit } from "@lockstep/nats"
 import type { QuorumStatus } from "@lockstep/replication"
 
@@ -221,7 +222,7 @@ export class ReplicaProcess implements AsyncDisposable {
     const stdout = child.stdout as Readable // stdout is a pipe, see above
     createInterface({ input: stdout }).on("line", (text) => {
       const line = parseLogLine(text)
-      if (line === undefined) return void process.stderr.write(`${text}\n`)
+      if (line === undefined) return void process.stderr.write(printableLines(`${text}\n`))
       this.log.push(line)
       if (line.event === "started") this.#health = String(line["health"])
       this.#onLine?.(line)

@@ -1,4 +1,5 @@
 import { inspect } from "node:util"
+import { printableLines } from "lockstep"
 import type { FailedRequest, GatewayOptions } from "./options.ts"
 import { Refusal } from "./problem.ts"
 
@@ -27,6 +28,8 @@ function logFailures(): FailureListener {
     if (count > LINES_PER_SECOND_MAX) return
     const isExpected = error instanceof Error && (status !== 500 || "_tag" in error)
     const subject = [status, target, caller && `for ${caller}`].filter(Boolean).join(" ")
-    process.stderr.write(`lockstep gateway: ${subject}: ${isExpected ? error.message : inspect(error)}\n`)
+    process.stderr.write(
+      printableLines(`lockstep gateway: ${subject}: ${isExpected ? error.message : inspect(error)}\n`),
+    )
   }
 }

@@ -1,4 +1,5 @@
 import type { Writable } from "node:stream"
+import { printableLines } from "lockstep"
 
 /** Limit on buffered log output. Lines written while the buffer exceeds it are dropped. */
 const BUFFERED_BYTES_MAX = 1024 * 1024
@@ -24,7 +25,7 @@ export class JsonLog {
       if (this.#dropped++ === 0) this.#stream.once("drain", () => this.#reportDropped())
       return
     }
-    this.#stream.write(`${JSON.stringify({ time: new Date().toISOString(), ...event })}\n`)
+    this.#stream.write(`${printableLines(JSON.stringify({ time: new Date().toISOString(), ...event }))}\n`)
   }
 
   /** Resolves when all buffered output has been written, or after `timeoutMs`. */

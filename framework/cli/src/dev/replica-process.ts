@@ -5,6 +5,7 @@ import { killOnParentExit } from "@lockstep/nats"
 import type { LogLine } from "lockstep/replica"
 import { PACKAGE_FOLDER } from "../bundle/framework.ts"
 import type { Readable } from "node:stream"
+import { printableLines } from "@lockstep/core"
 
 /** The replica program in the installed package, or else in Lockstep's own repository. */
 const PROGRAM = join(
@@ -42,7 +43,7 @@ export class DevReplicaProcess {
     this.#child = child
     killOnParentExit(child)
     for (const stream of [child.stdout, child.stderr])
-      if (stream !== null) forwardLines(stream, (text) => process.stderr.write(text))
+      if (stream !== null) forwardLines(stream, (text) => process.stderr.write(printableLines(text)))
     const { promise, resolve, reject } = Promise.withResolvers<void>()
     this.ready = promise
     const starting = new Set(replicas)

@@ -74,7 +74,8 @@ export async function showStatus(options: StatusOptions): Promise<void> {
     if (json) for (const overview of overviews) print(printableJson(overview))
     else {
       const text = overviews.map(formatOverview).join("\n\n\n")
-      print(watch ? `${process.stdout.isTTY ? CLEAR_SCREEN : ""}${text}\n` : text)
+      if (watch && process.stdout.isTTY) process.stdout.write(CLEAR_SCREEN)
+      print(watch ? `${text}\n` : text)
     }
     if (!watch) break
   }

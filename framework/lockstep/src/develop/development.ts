@@ -6,6 +6,7 @@ import {
   hasWorkflows,
   type Provider,
 } from "@lockstep/actor"
+import { printableLines } from "@lockstep/core"
 import { type Server, startServer, startSiteCluster } from "@lockstep/nats"
 import { linkGroups } from "@lockstep/operator"
 import {
@@ -263,12 +264,12 @@ function stderrReporterFor(
   return (event) => {
     if (logs.take(event.replica, event)) return
     const notice = notices.take(event.replica, event)
-    if (notice !== undefined) process.stderr.write(`${notice}\n`)
-    if (event.event === "stuck") process.stderr.write(`${event.error}\n`)
+    if (notice !== undefined) process.stderr.write(printableLines(`${notice}\n`))
+    if (event.event === "stuck") process.stderr.write(printableLines(`${event.error}\n`))
     const isFirst = event.replica === "r0"
-    if (event.event === "mode-warning" && isFirst) process.stderr.write(`${event.detail}\n`)
+    if (event.event === "mode-warning" && isFirst) process.stderr.write(printableLines(`${event.detail}\n`))
     if (event.event === "actor-threw" && (isFirst || !doAllExecute(event.target)))
-      process.stderr.write(`${event.target} threw at entry ${event.seq}: ${event.error}\n`)
+      process.stderr.write(printableLines(`${event.target} threw at entry ${event.seq}: ${event.error}\n`))
   }
 }
 

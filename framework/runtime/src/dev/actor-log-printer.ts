@@ -80,5 +80,5 @@ function formatLine(line: ActorLogLine & Pick<ActorLogEvent, "type" | "method" |
   return [first.join(" "), ...stacks]
     .join("\n")
     .replaceAll("\n", "\n  ")
-    .replaceAll(/[^\P{Cc}\n]/gu, " ")
+    .replaceAll(/[^\P{Cc}\n]|[\p{Bidi_Control}\u2028\u2029]/gu, " ")
 }

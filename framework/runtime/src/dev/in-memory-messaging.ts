@@ -9,7 +9,7 @@ import {
   RUN_STATUS_METHOD,
   usesWorkflows,
 } from "@lockstep/actor"
-import { ByteReader, ByteWriter, GroupName, Partition } from "@lockstep/core"
+import { ByteReader, ByteWriter, GroupName, Partition, printableLines } from "@lockstep/core"
 import { type Delivery, failureOf, receivedMessageOf, TransactionalOutbox } from "@lockstep/replication"
 import { InMemoryEventSource } from "../events/in-memory-event-source.ts"
 import type { GroupAssignment } from "../group/class-split.ts"
@@ -180,7 +180,9 @@ export class InMemoryMessaging {
       detail,
     } of this.outbox.seal())
       process.stderr.write(
-        `A message from ${message.senderType} to ${message.type}/${message.member} failed with ${code}, and is now a dead letter. ${thrown === undefined ? detail.replaceAll(/\p{Cc}/gu, " ") : inspect(thrown)}\n`,
+        printableLines(
+          `A message from ${message.senderType} to ${message.type}/${message.member} failed with ${code}, and is now a dead letter. ${thrown === undefined ? detail.replaceAll(/\p{Cc}/gu, " ") : inspect(thrown)}\n`,
+        ),
       )
     this.events.afterStep()
     return isRunDue

@@ -1,5 +1,5 @@
 import type { ActorDefinition, ActorTable, Injector } from "@lockstep/actor"
-import { ReplicaId, SEMANTICS_VERSION } from "@lockstep/core"
+import { ReplicaId, SEMANTICS_VERSION, printableLines } from "@lockstep/core"
 import {
   type EffectReport,
   EffectScheduler,
@@ -56,7 +56,7 @@ export class InMemoryWorkflows {
     this.#runner = new EffectRunner({
       injector,
       observe: printingObservationOf,
-      onStray: ({ error }) => void process.stderr.write(`${formatError(error)}\n`),
+      onStray: ({ error }) => void process.stderr.write(printableLines(`${formatError(error)}\n`)),
     })
   }
 
@@ -91,7 +91,7 @@ export class InMemoryWorkflows {
       this.#scheduler.reportsApplied(reports)
     }
     for (const { target, error } of this.#options.actors.takeUncaught())
-      process.stderr.write(`${target} threw: ${formatError(error)}\n`)
+      process.stderr.write(printableLines(`${target} threw: ${formatError(error)}\n`))
   }
 
   close(): void {
@@ -132,7 +132,9 @@ function printingObservationOf({ id, name: effect, attempt, origin }: EffectRequ
     end(ending) {
       if (ending.kind !== "failed") return
       const failed = { target: `${origin.type}/${origin.member}`, effect, attempt }
-      process.stderr.write(`${describeFailedAttempt({ ...failed, error: formatError(ending.error) })}\n`)
+      process.stderr.write(
+        printableLines(`${describeFailedAttempt({ ...failed, error: formatError(ending.error) })}\n`),
+      )
     },
   }
 }

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { Injector } from "@lockstep/actor"
-import { ReplicaId } from "@lockstep/core"
+import { ReplicaId, printableLines } from "@lockstep/core"
 import { IncompleteGroup, LogUnavailable, UnknownGroup } from "@lockstep/nats"
 import { readStoredFacts } from "../group/group-facts.ts"
 import { notifyListener } from "../group/listener.ts"
@@ -145,7 +145,7 @@ export class HostedGroups {
       onEvent: (event) => {
         if (event.event === "retired" && options.wait !== undefined) this.#retire(group, event.detail)
         // A blocked process answers no question, so this may be the only sign of the cause.
-        if (event.event === "stuck" && onEvent === undefined) console.error(event.error)
+        if (event.event === "stuck" && onEvent === undefined) console.error(printableLines(event.error))
         onEvent?.(isOnlyGroup ? event : { ...event, group })
       },
     })
