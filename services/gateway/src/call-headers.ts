@@ -1,4 +1,3 @@
-import { trace } from "@opentelemetry/api"
 import type { Reads } from "lockstep"
 import type { ApiMethod, CallOptions } from "lockstep/dynamic"
 import { quote, Refusal } from "./problem.ts"
@@ -10,13 +9,10 @@ export const SESSION_PATTERN = "^[A-Za-z0-9_-]*$"
 
 /** Reads the headers of a call. */
 export function callOptionsOf(headers: Headers, { kind }: ApiMethod): CallOptions {
-  const traceparent = headers.get("traceparent")
   return {
     idempotencyKey: kind === "command" ? idempotencyKeyOf(headers.get("idempotency-key")) : undefined,
     reads: kind === "query" ? ((headers.get("lockstep-reads") ?? undefined) as Reads | undefined) : undefined, // the client checks it
     session: sessionOf(headers.get("lockstep-session")),
-    // The span of an instrumented server already continues the caller's trace, and is the nearer parent.
-    traceparent: traceparent === null || trace.getActiveSpan() !== undefined ? undefined : traceparent,
   }
 }
 

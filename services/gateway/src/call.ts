@@ -1,6 +1,6 @@
 import { hash } from "node:crypto"
 import { LockstepError } from "lockstep"
-import { type CallOptions, type DynamicClient, InvalidSession, toJson } from "lockstep/dynamic"
+import { type CallOptions, type DynamicClient, InvalidSession, stringifyJson, toJson } from "lockstep/dynamic"
 import { callOptionsOf } from "./call-headers.ts"
 import { type Exchange, jsonResponse } from "./exchange.ts"
 import type { TargetOf } from "./options.ts"
@@ -28,7 +28,7 @@ export async function answerCall(
     if (isCommand) exchange.worstEffect = "unknown"
     const { result, session } = await client.call(target.class, target.key, method.name, args, options)
     if (method.workflow !== undefined) return await answerStart(exchange, client.run(String(result)), session)
-    return jsonResponse(result === undefined ? undefined : JSON.stringify(toJson(result)), session)
+    return jsonResponse(result === undefined ? undefined : stringifyJson(toJson(result)), session)
   } catch (cause) {
     if (cause instanceof LockstepError) exchange.session = client.sessionAfter(cause) ?? ""
     if (!(cause instanceof InvalidSession)) throw cause

@@ -5,6 +5,9 @@ import { Refusal } from "./problem.ts"
 /** The time for which a failure to connect is remembered, so that requests do not each open a connection. */
 const RECONNECT_PAUSE_MS = 500
 
+/** A client's default would refuse the arguments of a body of the default size. */
+const BATCH_BYTES_MAX = 1024 * 1024
+
 /** One caller: its connection, its rate limit, and its work in progress. */
 export class Caller {
   /** Undefined for the anonymous caller of an open gateway. */
@@ -22,7 +25,7 @@ export class Caller {
 
   constructor(options: DynamicConnectOptions, requestsPerSecond: number) {
     this.name = options.callerName
-    this.#options = options
+    this.#options = { ...options, limits: { batchBytesMax: BATCH_BYTES_MAX, ...options.limits } }
     this.#bucket = new TokenBucket(requestsPerSecond)
   }
 

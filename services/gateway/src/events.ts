@@ -1,6 +1,6 @@
 import { randomInt } from "node:crypto"
 import { type EventOptions, type EventSubscription, InvalidArgument, type ReceivedEvent } from "lockstep"
-import { type DynamicClient, toJson } from "lockstep/dynamic"
+import { type DynamicClient, stringifyJson, toJson } from "lockstep/dynamic"
 import type { Exchange } from "./exchange.ts"
 import type { TargetOf } from "./options.ts"
 import { checkMethod, type Problem, problemOf, Refusal } from "./problem.ts"
@@ -127,9 +127,9 @@ function streamOf(subscription: EventSubscription, options: StreamOptions): Read
 }
 
 function formatProblem(problem: Problem): string {
-  return `event: problem\ndata: ${JSON.stringify(problem)}\n\n`
+  return `event: problem\ndata: ${stringifyJson(problem)}\n\n`
 }
 
 function formatEvent({ key, event, cursor, traceparent }: ReceivedEvent): string {
-  return `id: ${cursor}\ndata: ${JSON.stringify({ key, event: toJson(event), traceparent })}\n\n`
+  return `id: ${cursor}\ndata: ${stringifyJson({ key, event: toJson(event), traceparent })}\n\n`
 }

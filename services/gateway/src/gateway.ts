@@ -9,7 +9,7 @@ import { type Exchange, type Grant, jsonResponse } from "./exchange.ts"
 import { type FailureListener, failureListenerOf } from "./failure-log.ts"
 import { answerKeys } from "./keys.ts"
 import { resolveLimits } from "./limits.ts"
-import { DocumentCache } from "./openapi/document.ts"
+import { DocumentCache, jsonParametersOf } from "./openapi/document.ts"
 import type { Gateway, GatewayLimits, GatewayOptions, GatewayTarget } from "./options.ts"
 import { Origins } from "./origins.ts"
 import { checkMethod, problemOf, problemResponse, quote, Refusal } from "./problem.ts"
@@ -143,7 +143,8 @@ function answer(
     case "openapi": {
       checkMethod(exchange.request, "GET")
       const basePath = publicBasePathOf(exchange.request, exchange.basePath)
-      return jsonResponse(documents.textOf(client.api, { basePath, isOpen }))
+      const jsonParameters = jsonParametersOf(exchange.request.url)
+      return jsonResponse(documents.textOf(client.api, { basePath, isOpen, jsonParameters }))
     }
   }
 }

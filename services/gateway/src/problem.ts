@@ -1,5 +1,5 @@
 import { type CommandEffect, type HttpProblem, httpProblemOf } from "lockstep"
-import { InvalidJson, toJson, UnknownTarget } from "lockstep/dynamic"
+import { InvalidJson, stringifyJson, toJson, UnknownTarget } from "lockstep/dynamic"
 
 /** The status and title of each problem that the gateway itself finds. `httpProblemOf` has those of calls. */
 const KINDS = {
@@ -59,7 +59,7 @@ export function problemOf(error: unknown, worstEffect: "no" | "unknown"): Proble
 }
 
 export function problemResponse(problem: Problem, headers?: Readonly<Record<string, string>>): Response {
-  return new Response(JSON.stringify(problem), {
+  return new Response(stringifyJson(problem), {
     status: problem.status,
     headers: {
       "content-type": PROBLEM_TYPE,

@@ -1,5 +1,5 @@
 import { ActorError, InvalidArgument, type RunHandle, type RunStatus } from "lockstep"
-import { type DynamicClient, toJson } from "lockstep/dynamic"
+import { type DynamicClient, stringifyJson, toJson } from "lockstep/dynamic"
 import { type Exchange, jsonResponse } from "./exchange.ts"
 import type { TargetOf } from "./options.ts"
 import { checkMethod, Refusal, unknownRunRefusal } from "./problem.ts"
@@ -30,7 +30,7 @@ export async function answerRun(
     const run = client.run(id)
     if (isCancel) exchange.worstEffect = "unknown"
     const status = await (isCancel ? run.cancel() : statusAfterWait(exchange, run))
-    return jsonResponse(JSON.stringify(toJson(status)))
+    return jsonResponse(stringifyJson(toJson(status)))
   } catch (cause) {
     throw isUnknownRun(cause) ? unknownRunRefusal(id) : cause
   } finally {
@@ -46,7 +46,7 @@ export async function answerStart(exchange: Exchange, run: RunHandle, session: s
   const status =
     waitMsOf(request.headers) > 0 ? await statusAfterWait(exchange, run).catch(() => undefined) : undefined
   const ended = status?.endedMs === undefined ? undefined : status
-  return new Response(JSON.stringify(toJson({ id, ...ended, statusUrl, cancelUrl: `${statusUrl}/cancel` })), {
+  return new Response(stringifyJson(toJson({ id, ...ended, statusUrl, cancelUrl: `${statusUrl}/cancel` })), {
     status: ended === undefined ? 202 : 200,
     headers: {
       "content-type": "application/json",
