@@ -12,11 +12,13 @@ import {
 } from "lockstep"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { HostGroup } from "../groups/hosts.ts"
-import { inMemory } from "../telemetry/in-memory.ts"
+import { incoming, inMemory, pathOf } from "../telemetry/in-memory.ts"
 import { take } from "./diary.ts"
 
 const { spans, records } = inMemory()
 const soon = { timeout: 30_000 }
+const SEND = expect.stringMatching(/^send (cmd|ask)\.shop\.0$/)
+const TO_THE_BANK = ["Shop/order", SEND, "send Shop/bill", "send Bank/charge", "process Bank/charge"]
 const voted = stateMachine({ faults: 1, faultModel: "byzantine" })
 
 // Each test has its own key, because a slow replica's spans may end during the next test.
@@ -25,6 +27,8 @@ const named = (key: string, name: string) => spansOf(key).filter((span) => span.
 const tracesOf = (key: string, name: string) => [
   ...new Set(named(key, name).map((span) => span.spanContext().traceId)),
 ]
+
+const pathTo = (key: string, name: string) => pathOf(named(key, name)[0], spans())
 
 /** Creates a span of the command's own, with the baggage that the command sees. */
 function mark(name: string, { key }: ActorContext): void {
@@ -113,12 +117,25 @@ describe.each([
     expect([...ids]).toEqual([expect.any(String)])
   })
 
-  it("passes no baggage to a timer", async () => {
-    const baggage = propagation.createBaggage({ tenant: { value: "acme" } })
-    await contexts.with(propagation.setBaggage(contexts.active(), baggage), () => order("bag", { after: 10 }))
-    const tenants = ["in order", "in bill"].map((name) => named("bag", name)[0]?.attributes["tenant"])
-    expect(tenants).toEqual(["acme", "none"])
+  it("puts each handler below its message's send, with a link to the sender", async () => {
+    await order("why")
+    await expect.poll(() => pathTo("why", "process Bank/charge"), soon).toEqual(TO_THE_BANK)
+    const linked = () =>
+      named("why", "process Bank/charge").map(
+        ({ links }) => spans().find((one) => one.spanContext().spanId === links[0]?.context.spanId)?.name,
+      )
+    await expect.poll(linked, soon).toContain("process Shop/bill")
   })
+
+  it.each([0, 1])(
+    "passes tracestate, baggage and the flags %i through a timer and a message to an event",
+    async (flags) => {
+      const [received] = await contexts.with(incoming(flags), () => order(`bag${flags}`, { after: 10 }))
+      const traceparent = expect.stringMatching(`-a{32}-[0-9a-f]{16}-0${flags}`)
+      expect(received).toMatchObject({ traceparent })
+      expect(named(`bag${flags}`, "in bill")[0]?.attributes["tenant"]).toBe(flags === 1 ? "acme" : undefined)
+    },
+  )
 
   it("makes no span at any hop if it is not sampled", async () => {
     const parent = { traceId: "a".repeat(32), spanId: "b".repeat(16), traceFlags: 0 }
@@ -138,6 +155,9 @@ describe.each([
     for (const name of ["fire Shop/bill", "process Bank/charge"])
       expect(tracesOf("daily", name).slice(0, 2)).toEqual(firings)
     expect(named("daily", "fire Shop/bill")[0]?.links.map(({ context }) => context.traceId)).toEqual([call])
+    await expect
+      .poll(() => pathTo("daily", "process Bank/charge"), soon)
+      .toEqual(["timer Shop/bill", "send Bank/charge", "process Bank/charge"])
   })
 
   it("marks a dead letter's span, and logs it", async () => {
@@ -156,6 +176,14 @@ describe.each([
     })
   })
 
+  it("stays connected if the primary or the first voter stops before a timer fires", async () => {
+    const first = (executions === 1 && group.primary) || "r0"
+    await client.actor(Shop, "over").order(5, { after: 500 })
+    await group.stop(first)
+    await expect.poll(() => pathTo("over", "process Bank/charge"), soon).toEqual(TO_THE_BANK)
+    await group.start(first)
+  })
+
   it("includes a timer that fires after a restart, while the replay makes no spans", async () => {
     await client.actor(Shop, "late").order(5, { after: 1500 })
     await group.stopAll()
@@ -166,5 +194,6 @@ describe.each([
     expect(call).toHaveLength(1)
     for (const name of ["fire Shop/bill", "process Bank/charge"]) expect(tracesOf("late", name)).toEqual(call)
     expect(spansOf("one")).toEqual([])
+    await expect.poll(() => pathTo("late", "process Bank/charge"), soon).toEqual(TO_THE_BANK)
   })
 })

@@ -1,10 +1,10 @@
 import type { ReplicationMode } from "@lockstep/replication"
-import { SpanKind } from "@opentelemetry/api"
-import { primaryBackup, stateMachine } from "lockstep"
+import { context, SpanKind } from "@opentelemetry/api"
+import { Command, crdt, leaderless, multiMaster, primaryBackup, Replicated, stateMachine } from "lockstep"
 import { describe, expect, it } from "vitest"
 import { walletIn } from "../conformance/wallet.ts"
 import { HostGroup } from "../groups/hosts.ts"
-import { inMemory, isBelow } from "../telemetry/in-memory.ts"
+import { incoming, inMemory, isBelow, outgoing } from "../telemetry/in-memory.ts"
 
 const { named, spans } = inMemory()
 const voted = stateMachine({ faults: 1, faultModel: "byzantine" })
@@ -113,6 +113,25 @@ describe.each([
     }
   })
 })
+
+it.each([once, multiMaster({ conflicts: crdt() }), leaderless({ n: 3, r: 2, w: 2, conflicts: crdt() })])(
+  "a $kind command passes its caller's context on, sampled or not",
+  async (mode) => {
+    @Replicated({ name: "Mail", version: 1, mode })
+    class Mail {
+      @Command()
+      send(): string {
+        return outgoing()
+      }
+    }
+    await using group = await HostGroup.start([Mail])
+    await using client = await group.connect({ baggage: ["tenant"] })
+    const send = () => client.actor(Mail, "a").send()
+    expect(await context.with(incoming(0), send)).toBe("aaaa 0 shop=blue tenant=acme")
+    expect(spans().filter((span) => span.spanContext().traceId.startsWith("aaaaaaaa"))).toEqual([])
+    expect(await context.with(incoming(1), send)).toBe("aaaa 1 shop=blue tenant=acme")
+  },
+)
 
 describe("a traced primary-backup call", () => {
   it("produces one trace: call, send, and process and apply on the primary", async () => {

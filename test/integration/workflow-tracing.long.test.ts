@@ -10,7 +10,7 @@ import {
 } from "lockstep"
 import { afterAll, beforeAll, expect, it } from "vitest"
 import { HostGroup } from "../groups/hosts.ts"
-import { inMemory, isBelow } from "../telemetry/in-memory.ts"
+import { incoming, inMemory, isBelow, outgoing, pathOf } from "../telemetry/in-memory.ts"
 
 const { spans, records, exporter } = inMemory()
 const soon = { timeout: 30_000 }
@@ -21,6 +21,16 @@ const spansOf = (key: string) => spans().filter(({ attributes }) => attributes["
 const named = (key: string, name: string) => spansOf(key).filter((span) => span.name === name)
 const tracesOf = (key: string, name: string) => [
   ...new Set(named(key, name).map((span) => span.spanContext().traceId)),
+]
+
+const pathTo = (key: string, name: string) => pathOf(named(key, name)[0], spans())
+const TO_THE_POST = [
+  "workflow Shop/order",
+  "step Shop/ship",
+  "workflow Shop/ship",
+  "step post",
+  "run post",
+  "POST",
 ]
 
 @Replicated({ name: "Bank", version: 1, mode, group: "bank", messaging: true })
@@ -59,8 +69,14 @@ class Shop {
   }
 
   @Workflow()
+  *ask(context: WorkflowContext): Steps<string> {
+    return yield* context.run("ask", outgoing)
+  }
+
+  @Workflow()
   *crash(context: WorkflowContext): Steps<void> {
-    yield* context.sleep(1)
+    context.undo(context.actor(Bank, context.key).charge())
+    yield* context.race([context.sleep(1), context.until(() => this.isPaid)])
     throw new TypeError("a bug")
   }
 }
@@ -71,7 +87,7 @@ let client: Awaited<ReturnType<HostGroup["connect"]>>
 beforeAll(async () => {
   group = stack.use(await HostGroup.start([Shop, Bank], { group: "shop", hosting: { traceKeys: true } }))
   await linkGroups({ servers: group.server.url, groups: ["shop", "bank"] })
-  client = stack.use(await group.connect({ traceKeys: true }))
+  client = stack.use(await group.connect({ traceKeys: true, baggage: ["tenant"] }))
 }, 60_000)
 afterAll(() => stack.disposeAsync())
 
@@ -96,6 +112,31 @@ it("puts calls, child runs, attempts and log lines into the starter's trace", as
   const lines = () => records.getFinishedLogRecords().filter(({ body }) => body === "paid")
   await expect.poll(lines, soon).toHaveLength(3)
   expect([...new Set(lines().map(({ spanContext }) => spanContext?.traceId))]).toEqual(start)
+  await expect
+    .poll(() => pathTo("one", "POST"), soon)
+    .toEqual(["Shop/order", "send cmd.shop.0", ...TO_THE_POST])
+  expect(pathTo("one", "process Bank/charge").slice(2, -1)).toEqual([
+    "workflow Shop/order",
+    "step Bank/charge",
+  ])
+})
+
+it("gives a run one child for each step, also for a sleep, a cancelled wait and a compensation", async () => {
+  await client.actor(Shop, "steps").crash()
+  const run = () => named("steps", "workflow Shop/crash")[0]
+  await expect.poll(run, soon).toMatchObject({
+    status: { code: SpanStatusCode.ERROR },
+    attributes: { "lockstep.run.state": "failed", "error.type": "TypeError" },
+  })
+  const steps = spans().filter((span) => isBelow(span, run()) && "lockstep.step.number" in span.attributes)
+  expect(
+    Object.fromEntries(steps.map(({ name, attributes }) => [name, attributes["error.type"] ?? "ok"])),
+  ).toEqual({ "step sleep": "ok", "step until": "Cancelled", "undo Bank/charge": "ok" })
+})
+
+it.each([0, 1])("passes tracestate, baggage and the flags %i to an effect", async (flags) => {
+  const run = await contexts.with(incoming(flags), () => client.actor(Shop, "ask").ask())
+  expect(await run.result()).toBe(`aaaa ${flags} shop=blue tenant=acme`)
 })
 
 it("records an exception of the workflow's own code in the trace", async () => {
@@ -133,6 +174,7 @@ it("scenario 62: runs replay without spans, and go on although tracing has chang
   expect(await kept.result()).toBe("shipped")
   expect(tracesOf("kept", "run post")).toEqual(start)
   expect([...named("kept", "process Bank/charge"), ...spansOf("one")]).toEqual([])
+  await expect.poll(() => pathTo("kept", "POST").slice(1), soon).toEqual(TO_THE_POST)
   trace.disable()
   expect(trace.getTracerProvider()).not.toBe(provider)
   await client.actor(Shop, "dropped").pay()

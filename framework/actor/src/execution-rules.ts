@@ -58,6 +58,11 @@ export function timersCatchUpUnder(semantics: number): boolean {
   return semantics >= 4
 }
 
+/** Whether stored trace contexts have tracestate and baggage, and name their direct cause instead of the first call. */
+export function tracesCausesUnder(semantics: number): boolean {
+  return semantics >= 4
+}
+
 /** Whether a voter that is short of memory may ask for the next checkpoint. */
 export function checkpointsEarlyUnder(semantics: number): boolean {
   return semantics >= 4

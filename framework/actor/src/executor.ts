@@ -32,6 +32,7 @@ import { type Action, isResultRead } from "./messaging.ts"
 import { findMethod } from "./method-lookup.ts"
 import { WrongBuild } from "./migration.ts"
 import { type CommandTraceHandle, isObserved } from "./observer.ts"
+import { handlerTraceOf } from "./trace-context.ts"
 import { executedCommandOf, SingleReplicaActorContext } from "./executor-context.ts"
 import { answerOperatorCall, STATE_METHOD } from "./operator-call.ts"
 import { OutcomeBuffer } from "./outcome-buffer.ts"
@@ -443,7 +444,8 @@ export class Executor {
       )
     }
     if (observation !== undefined) return observation.run(run)
-    return this.#options.observer === undefined ? run() : this.#options.observer.runUntraced(run)
+    const trace = command.trace && message ? handlerTraceOf(command.trace, message) : command.trace
+    return this.#options.observer === undefined ? run() : this.#options.observer.runUntraced(run, trace)
   }
 
   /**

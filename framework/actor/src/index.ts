@@ -33,6 +33,7 @@ export { type Duration, millisecondsOf } from "./duration.ts"
 export {
   backlogDrainsUnder,
   timersCatchUpUnder,
+  tracesCausesUnder,
   checkpointsEarlyUnder,
   CURRENT_RULES,
   votesOnStuckCalls,
@@ -93,11 +94,27 @@ export {
   type CommandObserver,
   type CommandTraceHandle,
   createLogger,
-  handlerTraceOf,
   isObserved,
-  isSampled,
+  type RunProgress,
   type TracedCommand,
+  type TracedRun,
+  type TracedStep,
 } from "./observer.ts"
+export {
+  bareTraceOf,
+  eventHeadersOf,
+  eventTraceOf,
+  firstEntriesOf,
+  handlerTraceOf,
+  inheritedTraceOf,
+  isSampled,
+  joinTrace,
+  runTraceOf,
+  sentTraceOf,
+  splitTrace,
+  TRACEPARENT_LENGTH,
+  TRACESTATE_LENGTH_MAX,
+} from "./trace-context.ts"
 export { OUTBOX_CLASS } from "./outbox-class.ts"
 export { RESULT_BYTES_MAX } from "./outcome.ts"
 export { mainGlobal } from "./realm.ts"

@@ -1,6 +1,6 @@
-import { digest } from "@lockstep/core"
 import type { ActorLogLine } from "./logger.ts"
 import type { ReceivedMessage } from "./messaging.ts"
+import { isSampled } from "./trace-context.ts"
 
 export { type ActorLogger, type ActorLogLine, createLogger } from "./logger.ts"
 export type { LogFields, LogValue } from "./log-fields.ts"
@@ -18,7 +18,7 @@ export interface CommandIdentity {
   readonly client: string
   /** Set if the command handles a message or a timer. */
   readonly message?: ReceivedMessage | undefined
-  /** Set for a workflow's own code, which runs outside any command: its run's traceparent, which may be empty. */
+  /** Set for a workflow's own code, which runs outside any command: its run's trace context, which may be empty. */
   readonly runTrace?: string
 }
 
@@ -67,12 +67,42 @@ export interface CommandObserver {
    * `outcomes` without copying it.
    */
   batchEnds?(outcomes: Uint8Array, count: number): void
+  /** Receives the progress of a sampled run. */
+  progressed?(run: TracedRun, progress: RunProgress): void
   /**
-   * Runs a command that is neither traced nor under the determinism guard. Must call `command` once,
-   * synchronously.
+   * Runs a command that is neither sampled nor under the determinism guard. Its outgoing calls inherit `trace`. Must
+   * call `command` once, synchronously.
    */
-  runUntraced<Result>(command: () => Result): Result
+  runUntraced<Result>(command: () => Result, trace?: string): Result
 }
+
+/** A run, with the trace context of the command that started it. */
+export interface TracedRun extends Pick<TracedCommand, "type" | "member" | "key" | "trace"> {
+  readonly token: string
+  readonly startedMs: number
+}
+
+/** A step of a run that has ended. */
+export interface TracedStep {
+  readonly number: number
+  readonly kind: string
+  readonly target: string
+  readonly isUndo: boolean
+  readonly startedMs: number
+  /** The code of the error with which it has ended. */
+  readonly error: string | undefined
+}
+
+export type RunProgress =
+  /** Step 0 is the run itself. */
+  | { readonly _tag: "Began"; readonly step: number }
+  | { readonly _tag: "StepEnded"; readonly step: TracedStep }
+  | {
+      readonly _tag: "Ended"
+      readonly id: string
+      readonly state: string
+      readonly error: string | undefined
+    }
 
 /** The tracing state of one running command. */
 export interface CommandTraceHandle {
@@ -94,26 +124,3 @@ export function isObserved(
   if (observer.isWatching === true && observer.count?.(member, orderedMs) === true) return true
   return trace !== undefined && isSampled(trace)
 }
-
-/**
- * Whether the sampled flag is set in a W3C traceparent. The service that started the trace sets this flag,
- * and replicas follow its decision.
- */
-export function isSampled(trace: string): boolean {
-  return (Number.parseInt(trace.slice(53, 55), 16) & 1) === 1
-}
-
-/**
- * Returns the traceparent under which a message's handler runs, given the one that the message carries. Each
- * firing of a recurring timer has its own trace, with the flags of the call that set the timer.
- *
- * Replicas store the result in the handler's messages, so the ids derive from the message's id. Change the
- * derivation only with `SEMANTICS_VERSION`.
- */
-export function handlerTraceOf(trace: string, { kind, id }: Pick<ReceivedMessage, "kind" | "id">): string {
-  if (kind !== "recurring" || !TRACEPARENT.test(trace)) return trace
-  const ids = digest(`${trace}\0${id}`)
-  return `00-${ids.slice(0, 32)}-${ids.slice(32, 48)}-${trace.slice(53)}`
-}
-
-const TRACEPARENT = /^00-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$/

@@ -143,6 +143,9 @@ export class RecordedStep extends Task {
   readonly spec: StepSpec
   /** 0 until the step has begun. */
   number = 0
+  startedMs = 0
+  /** Whether the step has begun as part of a compensation. */
+  isUndo = false
   /** Unlike the number, it does not depend on the order in which concurrent generators get their results. */
   readonly place = this.host.nextPlace()
   /** Takes the number's place in the ids of effects and requests, if the history gives the step a label. */

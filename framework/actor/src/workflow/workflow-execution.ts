@@ -393,6 +393,8 @@ export class WorkflowExecution implements ContextHost {
     }
     if (this.#fault !== undefined) return this.#fault
     step.number = ++this.#stepCount
+    step.startedMs = this.#nowMs
+    step.isUndo = this.isCompensating
     this.#historyBytes += STEP_OVERHEAD_BYTES + step.target.length
     this.open.set(step.number, step)
     if (step.spec.kind === "until") this.conditionCount++

@@ -1,3 +1,4 @@
+import { isSampled } from "@lockstep/actor"
 import {
   BatchWriter,
   decodeEnvelope,
@@ -143,7 +144,7 @@ export class SendQueue<Call extends SubmittedCall> {
       isLong ||
       draft.isLong ||
       draft.writer.count >= batchCommandsMax ||
-      (call.trace !== undefined && draft.writer.count >= VOTE_TRACE_SPAN_IDS_MAX) ||
+      (draft.writer.count >= VOTE_TRACE_SPAN_IDS_MAX && isSampled(call.trace ?? "")) ||
       // A batch has one deadline, so a much later call starts a new batch.
       Math.abs(nowMs + deadlineMs - draft.deadlineMs) >
         Math.max(deadlineMs / 10, Math.min(this.intervalMs, deadlineMs / 3)) ||

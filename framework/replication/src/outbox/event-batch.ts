@@ -8,7 +8,7 @@ export interface ActorEvent {
   readonly key: string
   /** The event in canonical encoding. */
   readonly event: Uint8Array
-  /** The traceparent of the call that led to the event. Empty if that call had none. */
+  /** The trace context of the command, as `eventTraceOf` writes it. Empty if it had none. */
   readonly trace: string
 }
 

@@ -15,7 +15,7 @@ export interface Message extends Pick<ReceivedMessage, "missed"> {
   readonly member: string
   /** The argument array in canonical encoding. */
   readonly args: Uint8Array
-  /** The traceparent of the call that began the chain of messages. Empty if that call had none. */
+  /** The trace context of the sender, as `splitTrace` reads it. Empty if it had none. */
   readonly trace: string
   /** The number of messages before this one in its chain, since the last call or long delay. */
   readonly hops: number

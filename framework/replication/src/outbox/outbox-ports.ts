@@ -9,7 +9,7 @@ export type Failure = Pick<DeadLetter, "code" | "detail">
 export interface ActionOrigin {
   readonly type: string
   readonly key: string
-  /** The trace context from the log entry or the message. Only its traceparent is kept. */
+  /** The trace context from the log entry or the message. */
   readonly trace: string | undefined
   /** The hops of the messages that it sends: 0 for a client's command. */
   readonly hops: number

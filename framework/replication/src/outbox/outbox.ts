@@ -2,7 +2,13 @@ import {
   type ActorDefinition,
   type Action,
   EXPIRE_METHOD,
+  bareTraceOf,
+  eventTraceOf,
   handlerTraceOf,
+  inheritedTraceOf,
+  sentTraceOf,
+  TRACEPARENT_LENGTH,
+  tracesCausesUnder,
   unexecutedOutcome,
   isDeleting,
   usesWorkflows,
@@ -61,7 +67,7 @@ import {
   scheduledMsOf,
 } from "./timers.ts"
 import { RunReview } from "./run-review.ts"
-import { identify, stableIdOf, stablePartOf, TRACEPARENT_LENGTH, withStableId } from "./stable-id.ts"
+import { identify, stableIdOf, stablePartOf, withStableId } from "./stable-id.ts"
 import { Runs } from "./runs.ts"
 import type { DeliveryResult, ActionOrigin, Failure, WorkflowHooks } from "./outbox-ports.ts"
 import { BacklogPolicy, type SendTerms, USUAL_TERMS } from "./backlog-policy.ts"
@@ -207,6 +213,11 @@ export class TransactionalOutbox {
     return workflowRulesOf(this.#semantics).rescuesRuns
   }
 
+  /** Whether the rules of the current or next step store whole trace contexts, which name their direct cause. */
+  get tracesCauses(): boolean {
+    return tracesCausesUnder(this.#semantics)
+  }
+
   get routes(): Routes {
     return this.#routes
   }
@@ -303,21 +314,21 @@ export class TransactionalOutbox {
   }
 
   /** Applies the actions of a command whose changes are kept. Call it also if there are none. */
-  record(origin: ActionOrigin, actions: ReadonlyArray<Action>, terms = USUAL_TERMS): void {
-    const { type, key } = origin
+  record(command: ActionOrigin, actions: ReadonlyArray<Action>, terms = USUAL_TERMS): void {
+    const origin = actions.length > 0 ? this.#withStoredTrace(command) : command
+    const { type, key, trace = "" } = origin
     let sent = 0
     for (const action of actions) {
       if (action._tag === "Send") this.#send(origin, action, terms, sent++)
       else if (action._tag === "Cancel") this.#cancel(this.timers.named(ownerOf(origin), action.name))
       else if (action._tag === "Emit")
-        this.events.push({ type, key, event: action.event, trace: traceparentOf(origin) })
+        this.events.push({ type, key, event: action.event, trace: eventTraceOf(trace) })
       else if (action._tag === "Start" && this.#features.get("workflows") !== true)
         this.#features.set("workflows", true)
     }
     if (isDeleting(actions)) for (const timer of this.timers.ownedBy(ownerOf(origin))) this.#cancel(timer)
     else this.renewExpiry(origin)
-    if (actions.length > 0 || this.runs.hasOpen(origin))
-      this.workflows?.afterCommand({ ...origin, trace: traceparentOf(origin) }, actions)
+    if (actions.length > 0 || this.runs.hasOpen(origin)) this.workflows?.afterCommand(origin, actions)
   }
 
   /** Sends a workflow's message. */
@@ -421,7 +432,7 @@ export class TransactionalOutbox {
     // A failed handler may run again, and its messages are then new ones.
     const cause = failure === undefined ? delivery : undefined
     this.#finish(delivery)
-    const trace = handlerTraceOf(delivery.message.trace, receivedMessageOf(delivery))
+    const trace = this.#handlerTraceOf(delivery)
     if (actions !== undefined)
       this.record({ type, key, trace, hops: hops + 1 + terms.extraHops, scheduledMs, cause }, actions, terms)
     const step = kind === "request" ? senderStepOf(delivery) : undefined
@@ -505,6 +516,20 @@ export class TransactionalOutbox {
     return this.isHeld(type) ? 0 : this.#settings.limits.perEntry - this.timers.firingOf(type)
   }
 
+  #withStoredTrace(origin: ActionOrigin): ActionOrigin {
+    const { trace = "" } = origin
+    if (trace.length <= TRACEPARENT_LENGTH) return origin
+    // A slice would retain all that the caller has sent.
+    return { ...origin, trace: copyString(this.tracesCauses ? inheritedTraceOf(trace) : bareTraceOf(trace)) }
+  }
+
+  /** Earlier rules derive nothing from a long trace context, which a linked group with later rules may send. */
+  #handlerTraceOf(delivery: Delivery): string {
+    const { trace } = delivery.message
+    const isKnown = trace.length <= TRACEPARENT_LENGTH || this.tracesCauses
+    return isKnown ? handlerTraceOf(trace, receivedMessageOf(delivery)) : trace
+  }
+
   #send(
     origin: ActionOrigin,
     { group, type, key, member, args, timer }: SendAction,
@@ -512,15 +537,17 @@ export class TransactionalOutbox {
     index: number,
   ): void {
     const isLong = isLongDelay(timer, this.#nowMs)
+    const kind = timer === undefined ? "message" : timer.everyMs > 0 ? "recurring" : "timer"
+    const { trace = "" } = origin
     let message: Message = {
-      kind: timer === undefined ? "message" : timer.everyMs > 0 ? "recurring" : "timer",
+      kind,
       senderType: origin.type,
       senderKey: copyString(origin.key), // may be a slice that retains a whole log entry
       type,
       key,
       member,
       args,
-      trace: traceparentOf(origin),
+      trace: kind !== "recurring" && this.tracesCauses ? sentTraceOf(trace, this.#nowMs) : trace,
       hops:
         timer !== undefined && timer.dueMs - (origin.scheduledMs ?? this.#nowMs) >= LONG_DELAY_MS
           ? 0
@@ -780,11 +807,6 @@ export class TransactionalOutbox {
   #isLocal({ group, partition }: PartitionAddress): boolean {
     return group === this.address.group && partition === this.address.partition
   }
-}
-
-function traceparentOf({ trace = "" }: ActionOrigin): string {
-  // A caller could put anything here, and a part of a surrogate pair cannot be encoded.
-  return trace.length > TRACEPARENT_LENGTH ? trace.slice(0, TRACEPARENT_LENGTH).toWellFormed() : trace
 }
 
 const EXPIRY_MESSAGE = {

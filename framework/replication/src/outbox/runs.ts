@@ -1,4 +1,4 @@
-import { RUN_STATES, type RunState } from "@lockstep/actor"
+import { RUN_STATES, type RunState, TRACEPARENT_LENGTH } from "@lockstep/actor"
 import { asBuffer, invariant } from "@lockstep/core"
 import {
   bytes,
@@ -29,7 +29,7 @@ export interface Run {
   readonly member: string
   readonly version: number
   readonly callerName: string | undefined
-  /** The traceparent of the call that started the run. Empty if it had none. */
+  /** The trace context of the command that started the run. Empty if it had none. */
   readonly trace: string
   /** The hops of the message that started the run. */
   readonly hops: number
@@ -238,7 +238,12 @@ export class Runs {
     if (isOpen(run)) this.#openCount += sign
     else
       this.#endedBytes +=
-        sign * (RUN_OVERHEAD_BYTES + run.args.length + run.history.length + run.detail.length)
+        sign *
+        (RUN_OVERHEAD_BYTES +
+          run.args.length +
+          run.history.length +
+          run.detail.length +
+          traceBytesOf(run.trace))
     invariant(
       0 <= this.#suspendedCount && this.#suspendedCount <= this.#openCount && this.#endedBytes >= 0,
       "the counts of runs follow their rows: 0 ≤ suspended ≤ open",
@@ -246,9 +251,14 @@ export class Runs {
   }
 }
 
-function sizeOfOpenRun({ key, args, history, pending, effects }: Run): number {
-  const texts = key.length + args.length + history.length + pending.length
+function sizeOfOpenRun({ key, args, history, pending, effects, trace }: Run): number {
+  const texts = key.length + args.length + history.length + pending.length + traceBytesOf(trace)
   return OPEN_RUN_OVERHEAD_BYTES + texts + effects.length * OPEN_EFFECT_BYTES
+}
+
+/** The overhead of a run covers its traceparent. */
+function traceBytesOf(trace: string): number {
+  return Math.max(0, trace.length - TRACEPARENT_LENGTH)
 }
 
 function isDueBefore({ dueMs: a = 0, token }: Run, { dueMs: b = 0, token: other }: Run): boolean {

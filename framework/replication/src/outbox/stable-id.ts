@@ -1,3 +1,4 @@
+import { joinTrace, splitTrace } from "@lockstep/actor"
 import { digest } from "@lockstep/core"
 import type { Message } from "./message.ts"
 
@@ -5,8 +6,6 @@ import type { Message } from "./message.ts"
 // an outside effect gets an id from its cause instead, so work that a restored group repeats has the ids that it had.
 // That id travels behind the traceparent, where earlier versions of Lockstep ignore it, and no caller can put one.
 
-/** The most characters of a caller's trace context that a message keeps. */
-export const TRACEPARENT_LENGTH = 55
 const ID_LENGTH = 24
 
 interface Identified {
@@ -18,11 +17,11 @@ interface Identified {
 export function withStableId(message: Message, cause: string): Message {
   const { type, key, member, trace } = message
   const id = digest(`${cause}\0${type}\0${member}\0${key}`).slice(0, ID_LENGTH)
-  return { ...message, trace: `${trace.slice(0, TRACEPARENT_LENGTH).padEnd(TRACEPARENT_LENGTH)}\n${id}` }
+  return { ...message, trace: joinTrace({ ...splitTrace(trace), stableId: id }) }
 }
 
 export function stableIdOf({ trace }: Message): string | undefined {
-  return trace.length > TRACEPARENT_LENGTH ? trace.slice(TRACEPARENT_LENGTH + 1) : undefined
+  return splitTrace(trace).stableId || undefined
 }
 
 /**
@@ -34,11 +33,12 @@ export function identify<Delivery extends Identified>(
   { hasEffects }: { readonly hasEffects: boolean },
 ): Delivery {
   const { message } = delivery
-  const id = `${stableIdOf(message)}${hasEffects ? "" : `+${delivery.id}`}`
+  const parts = splitTrace(message.trace)
+  const id = `${parts.stableId}${hasEffects ? "" : `+${delivery.id}`}`
   return {
     ...delivery,
     id,
-    message: { ...message, trace: message.trace.slice(0, TRACEPARENT_LENGTH).trimEnd() },
+    message: { ...message, trace: joinTrace({ ...parts, stableId: "" }) },
   }
 }
 

@@ -62,6 +62,8 @@ export class PendingCall implements SubmittedCall {
   readonly place: number
   /** The call's span, if it is traced. */
   span: CallTrace | undefined
+  /** The trace context that the call carries although it is not sampled. */
+  unsampledTrace: string | undefined
 
   constructor(
     [callee, args, reads, r]: CallRequest,
@@ -102,7 +104,7 @@ export class PendingCall implements SubmittedCall {
   }
 
   get trace(): string | undefined {
-    return this.span?.traceContext
+    return this.span?.traceContext ?? this.unsampledTrace
   }
 
   /** The target, arguments and read options of this call, in the form needed to retry it. */

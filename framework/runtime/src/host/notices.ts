@@ -1,10 +1,17 @@
-import type { ReplicaId } from "@lockstep/core"
+import { asBuffer, type ReplicaId } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
 import type { ReplicaStatus } from "@lockstep/replication"
 import { HAND_OVER } from "../control/questions.ts"
 import { serve } from "../control/serve.ts"
-import { retroactiveTraceRequestSubject, voteSubject } from "../transport/subjects.ts"
+import {
+  retroactiveTraceRequestSubject,
+  senderOfPeerSubject,
+  spanClaimSubject,
+  voteSubject,
+} from "../transport/subjects.ts"
 import type { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
+import { exportDerivedSpan } from "../telemetry/traces/derived-span.ts"
+import { SpanClaims } from "../telemetry/traces/span-claims.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 
 /**
@@ -23,6 +30,35 @@ export function subscribeToRetroactiveTraceRequests(
       connection.publish(voteSubject(group, replica, client), reply),
     ),
   )
+}
+
+/** Returns the claims by which this replica and its peers share the export of spans. */
+export function createSpanClaims(
+  connection: Connection,
+  { group, partition, replica }: ReplicaLocation,
+  status: () => ReplicaStatus | undefined,
+): SpanClaims {
+  return new SpanClaims({
+    rank: () => [...(status()?.roster?.voters ?? []), replica].indexOf(replica),
+    exportSpan: exportDerivedSpan,
+    broadcast: (notice) =>
+      connection.publish(spanClaimSubject(group, partition, replica), Buffer.from(notice)),
+  })
+}
+
+/** Subscribes to the peers' claims. Returns a function that unsubscribes, and closes the claims. */
+export function subscribeToSpanClaims(
+  connection: Connection,
+  { group, partition, replica }: ReplicaLocation,
+  claims: SpanClaims,
+): () => void {
+  const unsubscribe = connection.subscribe(spanClaimSubject(group, partition, "*"), (subject, bytes) => {
+    if (senderOfPeerSubject(subject) !== replica) claims.receive(asBuffer(bytes).toString("latin1"))
+  })
+  return () => {
+    unsubscribe()
+    claims.close()
+  }
 }
 
 /**

@@ -22,13 +22,20 @@ import { LargeActorReporter } from "./large-actors.ts"
 import { ReplicaLogClient } from "./replica-log-client.ts"
 import { validatedReplicationModeOf } from "../classes/hosting.ts"
 import { notifyListener } from "../group/listener.ts"
-import { subscribeToHandOverRequests, subscribeToRetroactiveTraceRequests } from "./notices.ts"
+import {
+  createSpanClaims,
+  subscribeToHandOverRequests,
+  subscribeToRetroactiveTraceRequests,
+  subscribeToSpanClaims,
+} from "./notices.ts"
 import { scheduleNextSlice } from "../timing/time-slicer.ts"
 import { ChannelTransport } from "../transport/channel-transport.ts"
 import { PeerChannel } from "../transport/peer-channel.ts"
 import { ReplicaComponents, type ReplicaSetup } from "./replica-parts.ts"
 import { clientRequestSubject, voteSubject } from "../transport/subjects.ts"
 import { ExecutionObserver } from "../telemetry/execution-observer.ts"
+import { exportDerivedSpan, type DerivedSpan } from "../telemetry/traces/derived-span.ts"
+import type { SpanClaims } from "../telemetry/traces/span-claims.ts"
 import { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
@@ -62,6 +69,8 @@ export class ReplicaHost {
    * only for that protocol instance, and is dropped if the instance has since been replaced.
    */
   readonly #inputs: Array<{ readonly input: ReplicaInput; readonly by: ReplicaProtocol | undefined }> = []
+  /** Undefined unless several replicas execute each message. */
+  readonly #claims: SpanClaims | undefined
   readonly #disk: DiskLossMarker | undefined
   /** The error that is currently blocking journal writes, if any. */
   #journalError: string | undefined
@@ -92,7 +101,9 @@ export class ReplicaHost {
     })
     const onInput = (input: ReplicaInput): void => this.#step(input)
     const { traceKeys = false, truncateMarginEntries } = options
-    const executed = { mode, definitions, build: build.digest, traceKeys, ...place }
+    if (mode.traits.executes === "all" && usesMessaging(definitions))
+      this.#claims = createSpanClaims(connection, place, this.#currentStatus)
+    const executed = { mode, definitions, build: build.digest, traceKeys, share: this.#share, ...place }
     const tracer = new ExecutionTracer(executed, replications)
     const callers = (): CallerIdentityMode => this.#parts.callers
     const observer = new ExecutionObserver(tracer, { ...started, place, traceKeys, callers, onEvent })
@@ -168,12 +179,16 @@ export class ReplicaHost {
       () => clearTimeout(this.#wakeTimer),
       ...(this.#channels && this.#ahead ? [this.#ahead.onAdvance(() => this.#afterAdvance())] : []),
       requests,
+      ...(this.#claims ? [subscribeToSpanClaims(connection, place, this.#claims)] : []),
       ...(traits.decides === "votes"
         ? [subscribeToRetroactiveTraceRequests(connection, place, observer)]
         : []),
       ...(traits.decides === "primary" ? [subscribeToHandOverRequests(connection, place, this)] : []),
     ]
   }
+
+  readonly #share = (span: DerivedSpan): void =>
+    this.#claims === undefined ? exportDerivedSpan(span) : this.#claims.offer(span)
 
   /** Returns the protocol's status, or undefined once the replica has failed. */
   readonly #currentStatus = (): ReplicaStatus | undefined =>

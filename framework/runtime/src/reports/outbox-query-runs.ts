@@ -1,4 +1,4 @@
-import { formatRunId, type RunState, type RunStep } from "@lockstep/actor"
+import { bareTraceOf, formatRunId, type RunState, type RunStep } from "@lockstep/actor"
 import {
   hasCancellation,
   isRunOpen,
@@ -154,7 +154,7 @@ export function runReportOf(
   const hasInput = details !== undefined && run.args !== ""
   return {
     ...summaryOf(run, outbox),
-    trace: run.trace,
+    trace: bareTraceOf(run.trace),
     ...(!isRunOpen(run) && { outcome: base64Of(bytesOf(run.detail)) }),
     ...(hasInput && { input: reportedValueOf(bytesOf(run.args), INPUT_BYTES_MAX) }),
     ...(details && isRunOpen(run) && hasCancellation(run) && { isCancelRequested: true }),

@@ -11,7 +11,9 @@ import {
   KEYS_METHOD,
   STATE_METHOD,
   senderIdOf,
+  type RunProgress,
   type TracedCommand,
+  type TracedRun,
 } from "@lockstep/actor"
 import { callerNameOfClientId, decodeOutcomes, isSuccessOutcome } from "@lockstep/core"
 import type { Connection, Environment } from "@lockstep/nats"
@@ -25,7 +27,7 @@ import { ActorLogWriter } from "./logs/actor-log.ts"
 import type { ReplicaLocation } from "./replica-location.ts"
 import { isTimer } from "./traces/handler-span.ts"
 import { derivedTraceparent, isDevServer } from "./traces/dev-server.ts"
-import { type CommandTrace, type ExecutionTracer, UNTRACED_OBSERVATION } from "./traces/execution-tracer.ts"
+import type { CommandTrace, ExecutionTracer } from "./traces/execution-tracer.ts"
 import { decodeTraceContext } from "./traces/traceparent.ts"
 
 interface ExecutionObserverOptions {
@@ -85,8 +87,12 @@ export class ExecutionObserver implements CommandObserver {
     })
   }
 
-  runUntraced<Result>(command: () => Result): Result {
-    return this.#tracer.runUntraced(command)
+  runUntraced<Result>(command: () => Result, sent?: string): Result {
+    return this.#tracer.runUntraced(command, sent)
+  }
+
+  progressed(run: TracedRun, progress: RunProgress): void {
+    this.#tracer.runs.progressed(run, progress)
   }
 
   batchBegins(seq: number, orderedMs: number): void {
@@ -173,17 +179,17 @@ export class ExecutionObserver implements CommandObserver {
     return { run: span.run, log, end }
   }
 
-  /** A workflow's own code has no span. Under `lockstep dev` a line gets one, because the page shows only spans. */
+  /** A run's span is never open. Under `lockstep dev` a line gets its own, because the page shows only spans. */
   #logInRun(command: CommandIdentity, line: ActorLogLine): void {
     const span = this.#isDev ? this.#tracer.beginResumption(command) : undefined
     if (span !== undefined) trace.getSpan(span.context)?.addEvent("log", logEventOf(line))
     span?.end({ kind: "returned" })
-    this.#log.write(command, line, decodeTraceContext(command.runTrace ?? "") ?? ROOT_CONTEXT)
+    const { runTrace = "" } = command
+    this.#log.write(command, line, (isSampled(runTrace) && decodeTraceContext(runTrace)) || ROOT_CONTEXT)
   }
 
   #traceWatched(command: TracedCommand, id: string): CommandTrace {
-    if (isSampled(command.trace)) return this.#tracer.begin(command)
-    if (!this.#isDev) return UNTRACED_OBSERVATION
+    if (isSampled(command.trace) || !this.#isDev) return this.#tracer.begin(command)
     return this.#tracer.begin({ ...command, trace: derivedTraceparent(id) })
   }
 

@@ -123,6 +123,13 @@ export const ATTRIBUTES = {
   inSync: "lockstep.in_sync",
   /** The workflow that a span belongs to, formatted as `class/method`. */
   workflow: "lockstep.workflow",
+  /** The id of a run. It contains the actor's key, so it is recorded only if `traceKeys` is enabled. */
+  runId: "lockstep.run.id",
+  /** The state in which a run has ended. */
+  runState: "lockstep.run.state",
+  /** The number of a run's step, from 1. */
+  stepNumber: "lockstep.step.number",
+  stepKind: "lockstep.step.kind",
   /** The id of an outside effect, which all its attempts share. */
   effectId: "lockstep.effect.id",
   /** The number of an outside effect's attempt, from 1. */
@@ -135,7 +142,7 @@ export const SPANS = {
   call: (type: string, member: string): string => `${type}/${member}`,
   /**
    * Name of the PRODUCER span for sending a call. The span ends when the client sends the call to the log or
-   * to the primary.
+   * to the primary. That of a message or a timer ends when its handler begins.
    */
   send: (destination: string): string => `send ${destination}`,
   /**
@@ -147,6 +154,12 @@ export const SPANS = {
   process: (destination: string): string => `process ${destination}`,
   /** Name of the CONSUMER span that covers one replica's handling of a message (`process`) or timer (`fire`). */
   handle: (operation: "process" | "fire", destination: string): string => `${operation} ${destination}`,
+  /** Name of the INTERNAL root span of one firing of a recurring timer. */
+  timer: (destination: string): string => `timer ${destination}`,
+  /** Name of the INTERNAL span that covers a workflow's run. */
+  workflow: (type: string, member: string): string => `workflow ${type}/${member}`,
+  /** Name of the INTERNAL span that covers one step of a run, or of its compensation. */
+  step: (operation: "step" | "undo", subject: string): string => `${operation} ${subject}`,
   /** Name of the INTERNAL span that covers one attempt of a workflow's outside effect. */
   effect: (name: string): string => `run ${name}`,
   /** Name of the INTERNAL span that holds an exception of a workflow's own code, or a log line under `lockstep dev`. */

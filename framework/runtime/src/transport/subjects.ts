@@ -107,6 +107,14 @@ export function callerUsageSubject(group: GroupName, partition: Partition, repli
   return `peer.${group}.usage-${partition}.${replica}`
 }
 
+/**
+ * Subject on which `replica` tells its peers which derived spans it exports. It has the same form as
+ * {@link peerSubject}, so the permissions of earlier versions of Lockstep allow it.
+ */
+export function spanClaimSubject(group: GroupName, partition: Partition, replica: string): string {
+  return `peer.${group}.spans-${partition}.${replica}`
+}
+
 /** Subject for messages from one replica to a single peer. */
 export function directPeerSubject(
   group: GroupName,

@@ -51,7 +51,14 @@ function returned(...values: ReadonlyArray<number>): Buffer {
 function replica() {
   const place = { group: GroupName("main"), partition: Partition(0), replica: ReplicaId("r1") }
   const executions = new ExecutionTracer(
-    { mode, definitions: defineActors([Box]), build: "c0ffee", traceKeys: true, ...place },
+    {
+      mode,
+      definitions: defineActors([Box]),
+      build: "c0ffee",
+      traceKeys: true,
+      share: () => undefined,
+      ...place,
+    },
     new ReplicationTracer(place, { executes: "all" }),
   )
   const told: Array<ReturnType<typeof decodeRetroactiveTraceReply>> = []

@@ -1,4 +1,4 @@
-import { failureOutcome, formatRunId } from "@lockstep/actor"
+import { failureOutcome, formatRunId, runTraceOf } from "@lockstep/actor"
 import { invariant, type ReplicaId } from "@lockstep/core"
 import type { EffectInput, EffectOutput } from "../../protocol/effects.ts"
 import type { CommitProgress } from "../delivery/commit-gate.ts"
@@ -236,7 +236,7 @@ export class EffectScheduler {
       type,
       member,
       key,
-      trace,
+      trace: runTraceOf({ trace, token }, effect.step),
     }
     poll.emit({ _tag: "RunEffect", id, attempt, name, effect: run, timeoutMs: policy.timeoutMs, origin })
   }

@@ -7,6 +7,8 @@ import {
   isFailedCall,
   type ReadSet,
   RecordedStep,
+  type RunProgress,
+  runTraceOf,
   type WatchedActor,
   unexecutedOutcome,
   type WorkflowRules,
@@ -59,6 +61,8 @@ export interface RunSurroundings {
   replay(run: Run): LiveRun | string
   /** Receives the outputs that change no replicated state. */
   report(run: Run, output: ExecutionOutput & { readonly _tag: "Log" | "Threw" }): void
+  /** Returns the receiver of a run's progress, unless the run is not sampled or the entry is replayed. */
+  tracerOf(run: Run): ((progress: RunProgress) => void) | undefined
 }
 
 /** A run that is older than this starts a new chain of hops. */
@@ -88,6 +92,7 @@ export class RunUpdate {
   /** The digests of failed calls, whose arguments new code may have corrected. */
   readonly #digests = new Map<number, string>()
   readonly #isCancelling: boolean
+  readonly #trace: ReturnType<RunSurroundings["tracerOf"]>
   /** Set once `onFailure` has suspended the run. The generator has then gone past the history, and gets no more input. */
   #suspension: { readonly reason: string; pending: string } | undefined
 
@@ -105,6 +110,7 @@ export class RunUpdate {
     this.#clock = { nowMs, rules, voters: [...voters.slice(first), ...voters.slice(0, first)] }
     this.#effects = new EffectList(run.effects)
     this.#isCancelling = isCancelling
+    this.#trace = around.tracerOf(run)
   }
 
   get isSuspended(): boolean {
@@ -177,6 +183,7 @@ export class RunUpdate {
     this.#effects.delete(step)
     if (endedMs < atMs && execution.rules.rescuesRuns) this.#note({ _tag: "Ended", step }, endedMs)
     this.#record(input)
+    this.#trace?.(endOf(open, failureOf(outcome)?.code))
     this.#carryOut(outputs)
   }
 
@@ -378,6 +385,7 @@ export class RunUpdate {
     const dueMs =
       spec.kind === "sleep" ? spec.dueMsAt(nowMs) : timeoutMs === undefined ? undefined : nowMs + timeoutMs
     this.#record({ _tag: "Begin", kind: spec.kind, target, digest: step.digest, isUndo, dueMs })
+    this.#trace?.({ _tag: "Began", step: number })
     if (spec.kind !== "sleep" && spec.kind !== "until") this.#label(step)
     if (dueMs !== undefined) this.#live.deadlines.set(number, dueMs)
     if (spec.kind === "until") this.#followUps.push(() => this.#check(step))
@@ -408,6 +416,7 @@ export class RunUpdate {
   #abort(step: RecordedStep): void {
     const { number } = step
     this.#record({ _tag: "Abort", step: number })
+    if (step.spec.kind === "sleep" || step.spec.kind === "until") this.#trace?.(endOf(step, "Cancelled"))
     if (step.spec.kind === "child") this.#send(step, "cancel")
     this.#followUps.push(() => {
       const effect = this.#effects.get(number)
@@ -451,11 +460,16 @@ export class RunUpdate {
   /** `group` is undefined if the actor cannot be reached. */
   #messageOf({
     spec,
+    number,
   }: RecordedStep): { readonly group: GroupName | undefined; readonly message: Message } | undefined {
     if (!("member" in spec)) return undefined
     const { definition, member, key, args } = spec
     const group = this.#around.outbox.routes.groupOf(definition)
-    return { group, message: { ...this.#message, type: definition.type, key, member: member.name, args } }
+    const trace = this.#around.outbox.tracesCauses ? runTraceOf(this.#run, number) : this.#run.trace
+    return {
+      group,
+      message: { ...this.#message, type: definition.type, key, member: member.name, args, trace },
+    }
   }
 
   /** A message from the run to itself. */
@@ -504,6 +518,13 @@ const ANY_GROUP = "*"
 
 type EndEvent = HistoryEvent & { readonly _tag: "End" }
 type Crash = ExecutionOutput & { readonly _tag: "Crashed" }
+
+function endOf(
+  { number, spec, target, isUndo, startedMs }: RecordedStep,
+  error: string | undefined,
+): RunProgress {
+  return { _tag: "StepEnded", step: { number, kind: spec.kind, target, isUndo, startedMs, error } }
+}
 
 function hasKeptChanges({ spec }: RecordedStep, outcome: Uint8Array): boolean {
   if ("member" in spec && spec.member.kind === "query") return false

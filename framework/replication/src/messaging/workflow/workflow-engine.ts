@@ -7,7 +7,9 @@ import {
   copyOfActor,
   decodeSettled,
   failureOutcome,
+  formatRunId,
   hasWorkflows,
+  isSampled,
   limitOutcome,
   outlet,
   parseRunId,
@@ -15,6 +17,7 @@ import {
   RUN_CANCEL_METHOD,
   RUN_STATUS_METHOD,
   type RunStatus,
+  runTraceOf,
   type StartAction,
   type WatchedActor,
   type WorkflowRules,
@@ -38,6 +41,7 @@ import {
   withoutErrorMark,
 } from "@lockstep/core"
 import { isSameStep, markedOutcomeOf, type StepAddress } from "../../outbox/message.ts"
+import { failureOf } from "../../outbox/failure.ts"
 import { type Delivery, senderStepOf } from "../../outbox/inbox.ts"
 import type { ActionOrigin, RunAction, WorkflowHooks } from "../../outbox/outbox-ports.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
@@ -46,7 +50,7 @@ import { applyReport, type EffectReport } from "../../outbox/open-effect.ts"
 import { PROBE_METHOD, probesOf, REPLY_LOST } from "./probe.ts"
 import { type LiveRun, replayRun, type WorkflowCode } from "./replay.ts"
 import { restartObstacleOf, successorOf } from "./restart.ts"
-import { runStatusOf } from "./run-status.ts"
+import { runStatusOf, stepsOf } from "./run-status.ts"
 import { endedRun, type RunSurroundings, RunUpdate, withFailure } from "./run-update.ts"
 import { WaitingRuns } from "./waiting-runs.ts"
 import { awaitsRescue, isOpen, NONE, orNone, type Run } from "../../outbox/runs.ts"
@@ -343,6 +347,7 @@ export class WorkflowEngine implements WorkflowHooks {
       parents: NONE,
     }
     this.#outbox.review.noteStart(run.token)
+    this.#tracerOf(run)?.({ _tag: "Began", step: 0 })
     this.#advance(run)
   }
 
@@ -426,11 +431,28 @@ export class WorkflowEngine implements WorkflowHooks {
       if (this.#live.size > LIVE_RUNS_MAX) this.#live.delete(this.#live.keys().next().value ?? "")
       return
     }
+    this.#traceEnd(run)
     const isNoted = run.parents.length > 0 && outbox.rescuesRuns && !run.history.endsWith(CHILD_NOTE)
     outbox.runs.set({ ...run, history: isNoted ? run.history + CHILD_NOTE : run.history, parents: NONE })
     for (const parent of run.parents)
       outbox.reply(parent, run, outcomeForParents(Buffer.from(run.detail, "latin1")))
     outbox.renewExpiry(run)
+  }
+
+  readonly #tracerOf: RunSurroundings["tracerOf"] = (run) => {
+    const { observer } = this.#entry
+    if (observer?.progressed === undefined || !isSampled(run.trace)) return undefined
+    return (progress) => outlet.report(() => observer.progressed?.(run, progress))
+  }
+
+  /** Call it before the row is stored. A run that has ended is stored again for each late parent. */
+  #traceEnd(run: Run): void {
+    const [trace, before] = [this.#tracerOf(run), this.#outbox.runs.get(run.token)]
+    if (trace === undefined || (before !== undefined && !isOpen(before))) return
+    for (const step of stepsOf(run))
+      if (step.endedMs === undefined) trace({ _tag: "StepEnded", step: { ...step, error: "Cancelled" } })
+    const id = formatRunId({ ...run, group: this.#options.group })
+    trace({ _tag: "Ended", id, state: run.state, error: failureOf(Buffer.from(run.detail, "latin1"))?.code })
   }
 
   /** The result copies an actor at most once, so use it only until the next command. */
@@ -454,8 +476,9 @@ export class WorkflowEngine implements WorkflowHooks {
         })
       },
       replay: (run) => replayRun(run, this.#options, workflowRulesOf(this.#entry.semantics)),
+      tracerOf: this.#tracerOf,
       report({ type, key, member, token, trace }, output) {
-        const run = { type, member, key, seq, id: token, client: "", runTrace: trace }
+        const run = { type, member, key, seq, id: token, client: "", runTrace: runTraceOf({ trace, token }) }
         if (output._tag === "Threw") actors.report({ target: `${type}/${member}`, seq, error: output.error })
         outlet.report(() =>
           output._tag === "Log" ? observer?.log?.(run, output.line) : observer?.threw?.(run, output.error),

@@ -1,4 +1,4 @@
-import { type ExecutionResult, KEYS_METHOD } from "@lockstep/actor"
+import { type ExecutionResult, isSampled, KEYS_METHOD } from "@lockstep/actor"
 import {
   type Batch,
   type ClientId,
@@ -431,7 +431,7 @@ export class Primary {
         number,
         count: batch.commands.length,
         settledBelow: batch.settledBelow,
-        traces: batch.traces,
+        traces: batch.traces.filter(isSampled),
         outcomes: executed.outcomes,
         rows: outboxRows === undefined ? rows : rows.concat(outboxRows),
       })

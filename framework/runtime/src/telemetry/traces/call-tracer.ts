@@ -43,6 +43,8 @@ export interface OutgoingCall {
   readonly parent: Context
   /** The call's tracing state. Undefined if the call is not traced. */
   span: CallTrace | undefined
+  /** The trace context of an unsampled call, if the call may lead to an outgoing one. */
+  unsampledTrace: string | undefined
 }
 
 /** A traced call with no local spans. Only the caller's trace context is propagated to the replicas. */
@@ -85,6 +87,8 @@ export class CallTracer {
   readonly #traceKeys: boolean
   /** Whether the server is that of `lockstep dev`, where calls without a trace get one. */
   readonly #isDev: boolean
+  /** Whether commands do no I/O, so that only their messages, events and runs can pass a context on. */
+  readonly #isDeterministic: boolean
   readonly #votes = new UnfinishedVotingSpanBuffer()
   readonly #dissents: VoteMismatchLogger
   /**
@@ -116,6 +120,7 @@ export class CallTracer {
     this.#baggage = partitionClient.baggage
     this.#traceKeys = partitionClient.traceKeys
     this.#isDev = partitionClient.connection !== undefined && isDevServer(partitionClient.connection)
+    this.#isDeterministic = mode.traits.executes === "all"
     this.#samplerAttributes = { [ATTRIBUTES.rpcSystem]: RPC_SYSTEM, [ATTRIBUTES.group]: group }
     this.#sampledAttributes = {
       [ATTRIBUTES.mode]: mode.kind,
@@ -176,9 +181,10 @@ export class CallTracer {
     const methods = calls.map(({ callee }) => this.#methodOf(callee))
     let overlooked = false
     for (let i = 0; i < calls.length; i++) {
+      const made = calls[i] as OutgoingCall // `i` is in bounds
       // Sampling is decided once, at the root of the trace.
-      if (!isUnsampled(above[i]))
-        above[i] = this.#begin(tracer, calls[i] as OutgoingCall, methods[i] as TracedMethod) // `i` is in bounds
+      if (isUnsampled(above[i])) this.#passOnUnsampled(made, spans[i])
+      else above[i] = this.#begin(tracer, made, methods[i] as TracedMethod) // `i` is in bounds
       overlooked ||= above[i] !== undefined
     }
     // Remember unsampled calls, in case they must be traced retroactively.
@@ -193,7 +199,10 @@ export class CallTracer {
   #begin(tracer: Tracer, made: OutgoingCall, method: TracedMethod): SpanContext | undefined {
     const { parent } = made
     const span = tracer.startSpan(method.name, method.options, parent)
-    if (!span.isRecording()) return span.spanContext()
+    if (!span.isRecording()) {
+      if (isUnsampled(span.spanContext())) this.#passOnUnsampled(made, span)
+      return span.spanContext()
+    }
     if (this.#traceKeys) span.setAttribute(ATTRIBUTES.actorKey, made.callee.key)
     const spanSetup = this.#spanSetupFor(tracer, method)
     const baggage = encodeBaggage(parent, this.#baggage)
@@ -203,6 +212,14 @@ export class CallTracer {
       this.#dissents,
     )
     return undefined
+  }
+
+  /** Without the decision, the next service would start a trace of its own. */
+  #passOnUnsampled(made: OutgoingCall, span: Span | undefined): void {
+    const { definition, member } = made.callee
+    if (span === undefined || (this.#isDeterministic && (!definition.messaging || member.kind === "query")))
+      return
+    made.unsampledTrace = encodeTraceContext(span, encodeBaggage(made.parent, this.#baggage))
   }
 
   /** Records that calls were sent, or resent, to the log or the primary. */
@@ -239,9 +256,11 @@ export class CallTracer {
    * OpenTelemetry SDK is registered, but another tracer, such as Effect's, may have created a parent span.
    * Returns undefined if there is no sampled parent span.
    */
-  #propagate({ parent }: OutgoingCall, above: Span | undefined): PropagatedTrace | undefined {
-    if (above === undefined || (above.spanContext().traceFlags & TraceFlags.SAMPLED) === 0) return undefined
-    return new PropagatedTrace(encodeTraceContext(above, encodeBaggage(parent, this.#baggage)))
+  #propagate(made: OutgoingCall, above: Span | undefined): PropagatedTrace | undefined {
+    if (above !== undefined && !isUnsampled(above.spanContext()))
+      return new PropagatedTrace(encodeTraceContext(above, encodeBaggage(made.parent, this.#baggage)))
+    this.#passOnUnsampled(made, above)
+    return undefined
   }
 
   /** Handles a replica's vote that arrived after the call's result had already been decided. */

@@ -16,5 +16,5 @@ export function toWallClockMs(monotonicMs: number): number {
   const [beforeMs, wallMs, afterMs] = [performance.now(), Date.now(), performance.now()]
   const nearestMs = Math.min(Math.max(originMs, wallMs - afterMs), wallMs - beforeMs)
   if (Math.abs(nearestMs - originMs) > DRIFT_MS_MAX) originMs = nearestMs
-  return originMs + monotonicMs
+  return Math.round((originMs + monotonicMs) * 1000) / 1000 // Zipkin refuses a fraction of a microsecond
 }

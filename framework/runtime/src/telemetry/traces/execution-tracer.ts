@@ -1,4 +1,11 @@
-import type { ActorDefinition, CommandIdentity, CommandTraceHandle, TracedCommand } from "@lockstep/actor"
+import {
+  type ActorDefinition,
+  type CommandIdentity,
+  type CommandTraceHandle,
+  handlerTraceOf,
+  isSampled,
+  type TracedCommand,
+} from "@lockstep/actor"
 import { ActorError, type ClientId, digest } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import {
@@ -25,26 +32,27 @@ import {
 import { ATTRIBUTES, INSTRUMENTATION_SCOPE, MESSAGING_SYSTEM, SPANS } from "../names.ts"
 import { locationAttributes, messagingDestinationOf, type ReplicaLocation } from "../replica-location.ts"
 import { type AttemptEnding, type EffectRequest, summarizeError } from "../../effects/effect-runner.ts"
-import { handlerSpanOf, markFailedHandler } from "./handler-span.ts"
+import { handlerSpanOf, markFailedHandler, rememberSender } from "./handler-span.ts"
 import type { ReplicationTracer } from "./replication-tracer.ts"
+import { RunTracer } from "./run-tracer.ts"
+import type { DerivedSpan } from "./derived-span.ts"
 import { decodeTraceContext } from "./traceparent.ts"
 import { formatError } from "../../reports/host-event.ts"
 import { hideSecrets } from "../../reports/secrets.ts"
 
 /** Creates the `process` and `apply` spans for the traced commands and messages that one replica executes. */
 export class ExecutionTracer {
+  readonly runs: RunTracer
+  readonly #options: ExecutionTracerOptions
   readonly #destination: string
   readonly #callAttributes: Attributes
   readonly #attributes: Attributes
   readonly #retroactiveSpans: RetroactiveCommandTracer
   readonly #replications: ReplicationTracer
-  readonly #traceKeys: boolean
 
-  constructor(
-    { mode, definitions, build, traceKeys, ...place }: ExecutionTracerOptions,
-    replications: ReplicationTracer,
-  ) {
-    this.#traceKeys = traceKeys
+  constructor(options: ExecutionTracerOptions, replications: ReplicationTracer) {
+    const { mode, definitions, build, traceKeys, share, ...place } = options
+    this.#options = options
     this.#replications = replications
     const { template, destination } = messagingDestinationOf(mode, place)
     this.#destination = destination
@@ -60,19 +68,22 @@ export class ExecutionTracer {
       [ATTRIBUTES.mode]: mode.kind,
       [ATTRIBUTES.build]: build.slice(0, 8),
     }
+    this.runs = new RunTracer({ attributes: this.#attributes, traceKeys, share })
     this.#retroactiveSpans = new RetroactiveCommandTracer(
       (type, member) => definitions.get(type)?.members.has(member) === true,
       (command, startTime) => this.#start(command, startTime),
     )
   }
 
-  runUntraced<Result>(command: () => Result): Result {
-    return context.with(UNTRACED_CONTEXT, command)
+  runUntraced<Result>(command: () => Result, sent?: string): Result {
+    return context.with(sent ? new UnsampledContext(sent) : UNTRACED_CONTEXT, command)
   }
 
   begin(command: TracedCommand): CommandTrace {
+    const { trace: sent, message } = command
+    if (!isSampled(sent)) return this.#unsampled(message ? handlerTraceOf(sent, message) : sent)
     const started = this.#start(command)
-    return started === undefined ? UNTRACED_OBSERVATION : new RunningCommand(started, command)
+    return started === undefined ? UNTRACED : new RunningCommand(started, command)
   }
 
   beginEffect({ id, attempt, name, origin }: EffectRequest): RunSpan {
@@ -103,14 +114,19 @@ export class ExecutionTracer {
     this.#retroactiveSpans.handleNotice(notice, reply)
   }
 
+  #unsampled(sent: string): CommandTrace & RunSpan {
+    return { ...UNTRACED, run: (code) => this.runUntraced(code, sent) }
+  }
+
   #startInRun(name: string, run: Omit<EffectRequest["origin"], "run">, own: Attributes): RunSpan {
+    if (!isSampled(run.trace)) return this.#unsampled(run.trace)
     const parent = decodeTraceContext(run.trace)
-    if (parent === undefined) return UNTRACED_RUN
+    if (parent === undefined) return UNTRACED
     const attributes = {
       ...this.#attributes,
       ...own,
       [ATTRIBUTES.workflow]: SPANS.call(run.type, run.member),
-      ...(this.#traceKeys && { [ATTRIBUTES.actorKey]: run.key }),
+      ...(this.#options.traceKeys && { [ATTRIBUTES.actorKey]: run.key }),
     }
     return startRunSpan(name, attributes, parent)
   }
@@ -119,13 +135,15 @@ export class ExecutionTracer {
   #start(
     { trace: sent, type, member, key, seq, orderedMs, kind, message }: CommandToTrace,
     startTime?: number,
-  ): CommandSpans | undefined {
-    const handler = message && handlerSpanOf({ trace: sent, type, member }, message)
+  ): StartedSpans | undefined {
+    const { replica, definitions, traceKeys, share } = this.#options
+    const handler = message && handlerSpanOf({ trace: sent, type, member, replica }, message)
     const parent = decodeTraceContext(handler?.parent ?? sent)
     if (parent === undefined) return undefined
-    const attributes: Attributes = { ...(handler?.attributes ?? this.#callAttributes), ...this.#attributes }
+    const own =
+      traceKeys && key !== undefined ? { ...this.#attributes, [ATTRIBUTES.actorKey]: key } : this.#attributes
+    const attributes: Attributes = { ...(handler?.attributes ?? this.#callAttributes), ...own }
     if (seq > 0) attributes[ATTRIBUTES.logSeq] = seq
-    if (this.#traceKeys && key !== undefined) attributes[ATTRIBUTES.actorKey] = key
     if (orderedMs !== undefined)
       attributes[ATTRIBUTES.applyLag] = Math.max(0, (startTime ?? Date.now()) - orderedMs) / 1000
     const tracer = trace.getTracer(INSTRUMENTATION_SCOPE)
@@ -143,8 +161,22 @@ export class ExecutionTracer {
       { kind: SpanKind.INTERNAL, ...time },
       trace.setSpan(parent, process),
     )
-    return { process, apply: exemptSpanFromDeterminismGuard(apply), inside: trace.setSpan(parent, apply) }
+    if (definitions.get(type)?.messaging === true && process.isRecording())
+      rememberSender({ replica, trace: handler?.parent ?? sent, type, key }, process)
+    const cause = process.isRecording() ? handler?.cause : undefined
+    return {
+      process,
+      apply: exemptSpanFromDeterminismGuard(apply),
+      inside: trace.setSpan(parent, apply),
+      endCause:
+        cause && (() => share({ endMs: Date.now(), ...cause, attributes: { ...cause.attributes, ...own } })),
+    }
   }
+}
+
+interface StartedSpans extends CommandSpans {
+  /** Makes the parent of a handler's span. */
+  readonly endCause: (() => void) | undefined
 }
 
 /** The replica to trace and the actor classes it hosts. */
@@ -155,6 +187,8 @@ type ExecutionTracerOptions = ReplicaLocation & {
   readonly build: string
   /** Whether spans include the actor's key. */
   readonly traceKeys: boolean
+  /** Receives the spans that every replica makes if it executes the same work. */
+  readonly share: (span: DerivedSpan) => void
 }
 
 /** The spans of one running command. */
@@ -171,8 +205,10 @@ class RunningCommand implements CommandTrace {
   readonly #process: Span
   readonly #apply: Span
   readonly #message: TracedCommand["message"]
+  readonly #endCause: StartedSpans["endCause"]
 
-  constructor({ process, apply, inside }: CommandSpans, { message }: TracedCommand) {
+  constructor({ process, apply, inside, endCause }: StartedSpans, { message }: TracedCommand) {
+    this.#endCause = endCause
     this.#message = message
     this.span = process.isRecording() ? process.spanContext().spanId : undefined
     this.#process = process
@@ -200,6 +236,7 @@ class RunningCommand implements CommandTrace {
     this.#process.setAttribute(ATTRIBUTES.outputDigest, digest(outcome))
     if (this.#message !== undefined) markFailedHandler(this.#process, this.#message, outcome)
     this.#process.end()
+    this.#endCause?.()
   }
 }
 
@@ -213,19 +250,45 @@ const UNTRACED_CONTEXT = ROOT_CONTEXT.setValue(
   true,
 )
 
+/** The context of an unsampled command or effect. Most never read it, so it is decoded on first use. */
+class UnsampledContext implements Context {
+  #inner: Context | string
+
+  constructor(inner: Context | string) {
+    this.#inner = inner
+  }
+
+  getValue(key: symbol): unknown {
+    return this.#context.getValue(key)
+  }
+
+  setValue(key: symbol, value: unknown): Context {
+    return new UnsampledContext(this.#context.setValue(key, value))
+  }
+
+  /** A span with the option `root` deletes its parent. It must not escape the caller's decision. */
+  deleteValue(key: symbol): Context {
+    const rest = this.#context.deleteValue(key)
+    return trace.getSpan(rest) === undefined ? UNTRACED_CONTEXT : new UnsampledContext(rest)
+  }
+
+  get #context(): Context {
+    if (typeof this.#inner === "string") this.#inner = decodeTraceContext(this.#inner) ?? UNTRACED_CONTEXT
+    return this.#inner
+  }
+}
+
 /**
  * A no-op observer for a command whose caller sent no valid trace context. It runs the command with span
  * creation suppressed.
  */
-export const UNTRACED_OBSERVATION: CommandTrace = {
+const UNTRACED: CommandTrace & RunSpan = {
   context: ROOT_CONTEXT,
   fail: () => undefined,
   span: undefined,
   run: (command) => context.with(UNTRACED_CONTEXT, command),
   end: () => undefined,
 }
-
-const UNTRACED_RUN: RunSpan = { ...UNTRACED_OBSERVATION, end: () => undefined }
 
 /** A span in the trace of a workflow's run, such as that of an effect's attempt. */
 interface RunSpan {

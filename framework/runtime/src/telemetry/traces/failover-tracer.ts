@@ -23,7 +23,7 @@ export class FailoverTracer {
       [ATTRIBUTES.primaryBefore]: before,
       [ATTRIBUTES.lossWindow]: lossWindow,
     }
-    const startTime = Date.now() - silentMs
+    const startTime = Date.now() - Math.round(silentMs)
     const options = { kind: SpanKind.INTERNAL, startTime, attributes }
     trace.getTracer(INSTRUMENTATION_SCOPE).startSpan(SPANS.failover, options, ROOT_CONTEXT).end()
   }

@@ -1,3 +1,4 @@
+import { isSampled } from "@lockstep/actor"
 import type { QuorumObserver, QuorumRoundResult } from "@lockstep/replication"
 import { type Attributes, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api"
 import { toWallClockMs } from "./clock.ts"
@@ -29,7 +30,7 @@ export class QuorumTracer implements QuorumObserver {
         ...(!isReached && { [ATTRIBUTES.errorType]: "NoQuorum" }),
       }
       const options = { kind: SpanKind.INTERNAL, attributes, startTime: toWallClockMs(sinceMs) }
-      for (const parent of traces.flatMap((sent) => decodeTraceContext(sent) ?? [])) {
+      for (const parent of traces.filter(isSampled).flatMap((sent) => decodeTraceContext(sent) ?? [])) {
         const span = trace.getTracer(INSTRUMENTATION_SCOPE).startSpan(SPANS.quorum(kind), options, parent)
         if (!isReached)
           span.setStatus({

@@ -79,6 +79,7 @@ export class ReplicationTracer implements BackupReplicationObserver {
     position,
     traces,
   }: Parameters<BackupReplicationObserver["recorded"]>[0]): RecordReplicationObserver | undefined {
+    if (this.#contexts.size === 0) return undefined
     const parents = traces.flatMap((sent) => this.#contexts.get(sent) ?? [])
     for (const sent of traces) this.#contexts.delete(sent)
     if (parents.length === 0) return undefined

@@ -1,3 +1,4 @@
+import { firstEntriesOf, splitTrace, TRACEPARENT_LENGTH, TRACESTATE_LENGTH_MAX } from "@lockstep/actor"
 import {
   type Context,
   createTraceState,
@@ -10,13 +11,13 @@ import {
 } from "@opentelemetry/api"
 import { BAGGAGE_LENGTH_MAX, withBaggage } from "./baggage.ts"
 
+export { TRACEPARENT_LENGTH, TRACESTATE_LENGTH_MAX }
+
 const TRACEPARENT = /^00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})$/
-/**
- * Maximum tracestate length in characters. W3C Trace Context asks vendors to propagate at least this much.
- */
-export const TRACESTATE_LENGTH_MAX = 512
-const TRACESTATE = /^[ -~]+$/
-export const TRACEPARENT_LENGTH = 55
+const TRACESTATE_ENTRY = /^([a-z\d][a-z\d_*/@-]{0,255})=([^=]{1,256})$/
+const TRACESTATE_ENTRIES_MAX = 32
+/** W3C Trace Context shortens a tracestate by the entries that are longer than this, and then from its end. */
+const LONG_ENTRY_LENGTH = 128
 const TRACE_LENGTH_MAX = TRACEPARENT_LENGTH + 1 + TRACESTATE_LENGTH_MAX + 1 + BAGGAGE_LENGTH_MAX
 
 /**
@@ -50,12 +51,18 @@ export function decodeTraceContext(text: string): Context | undefined {
     return parent && trace.setSpanContext(ROOT_CONTEXT, parent)
   }
   if (text.length > TRACE_LENGTH_MAX) return undefined
-  const [traceparent = "", tracestate = "", baggage = "", ...others] = text.split("\n")
+  const { traceparent, tracestate, baggage } = splitTrace(text)
   const parent = parseTraceparent(traceparent)
-  if (parent === undefined || others.length > 0) return undefined
-  const traceState = createTraceState(isTracestate(tracestate) ? tracestate : "")
-  const spanContext = traceState.serialize() === "" ? parent : { ...parent, traceState }
+  if (parent === undefined || text[TRACEPARENT_LENGTH] !== "\n" || text.split("\n").length > 3)
+    return undefined
+  const traceState = parseTracestate(tracestate)
+  const spanContext = traceState === undefined ? parent : { ...parent, traceState }
   return withBaggage(trace.setSpanContext(ROOT_CONTEXT, spanContext), baggage)
+}
+
+/** Returns the id of the span that a valid trace context names. */
+export function spanIdOf(text: string): string {
+  return text.slice(36, 52)
 }
 
 export function parseTraceparent(traceparent: string): SpanContext | undefined {
@@ -66,10 +73,25 @@ export function parseTraceparent(traceparent: string): SpanContext | undefined {
 }
 
 function tracestateOf(state: TraceState | undefined): string {
-  const text = state?.serialize() ?? ""
-  return isTracestate(text) ? text : ""
+  if (state === undefined) return ""
+  const text = state.serialize()
+  const shortened =
+    text.length <= TRACESTATE_LENGTH_MAX
+      ? text
+      : text
+          .split(",")
+          .filter(({ length }) => length <= LONG_ENTRY_LENGTH)
+          .join(",")
+  return firstEntriesOf(shortened, TRACESTATE_LENGTH_MAX)
 }
 
-function isTracestate(text: string): boolean {
-  return text.length <= TRACESTATE_LENGTH_MAX && TRACESTATE.test(text)
+/** `createTraceState(text)` would drop keys that W3C Trace Context allows. */
+function parseTracestate(text: string): TraceState | undefined {
+  if (firstEntriesOf(text, TRACESTATE_LENGTH_MAX) !== text) return undefined
+  let state: TraceState | undefined
+  for (const entry of text.split(",", TRACESTATE_ENTRIES_MAX).toReversed()) {
+    const [, key, value] = TRACESTATE_ENTRY.exec(entry.trim()) ?? []
+    if (key !== undefined && value !== undefined) state = (state ?? createTraceState()).set(key, value)
+  }
+  return state
 }
