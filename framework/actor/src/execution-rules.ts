@@ -31,6 +31,8 @@ export interface ExecutionRules {
   readonly hasAmbient: boolean
   /** Whether class instances can be a run's arguments, and survive in a stored call whose method gains a parameter. */
   readonly storesInstances: boolean
+  /** Whether a refusal lists the issues of an argument on which the replica has run the whole schema. */
+  readonly listsSchemaIssues: boolean
   /** The size of all arguments and events that one command may send. They are in memory twice when it ends. */
   readonly sentBytesMax: number
 }
@@ -81,6 +83,7 @@ const RULES_2: ExecutionRules = {
   marksErrors: false,
   guardsResults: false,
   storesInstances: false,
+  listsSchemaIssues: false,
   sentBytesMax: Infinity,
 }
 
@@ -97,6 +100,7 @@ const RULES_3: ExecutionRules = {
   marksErrors: false,
   guardsResults: false,
   storesInstances: false,
+  listsSchemaIssues: false,
   sentBytesMax: Infinity,
 }
 
@@ -110,6 +114,7 @@ export const CURRENT_RULES: ExecutionRules = {
   marksErrors: true,
   guardsResults: true,
   storesInstances: true,
+  listsSchemaIssues: true,
   sentBytesMax: 64 * 1024 * 1024,
 }
 
