@@ -1,4 +1,4 @@
-import { type ExecutionResult, isSampled, KEYS_METHOD } from "@lockstep/actor"
+import { type ExecutionResult, isSampled, KEYS_METHOD, TRACEPARENT_LENGTH } from "@lockstep/actor"
 import {
   type Batch,
   type ClientId,
@@ -431,7 +431,8 @@ export class Primary {
         number,
         count: batch.commands.length,
         settledBelow: batch.settledBelow,
-        traces: batch.traces.filter(isSampled),
+        // An unsampled context is of no use in the journal. A short text is a simulated command's id.
+        traces: batch.traces.filter((trace) => isSampled(trace) || trace.length < TRACEPARENT_LENGTH),
         outcomes: executed.outcomes,
         rows: outboxRows === undefined ? rows : rows.concat(outboxRows),
       })
