@@ -18,6 +18,16 @@ function counterOf(name: string, mode: ReplicationMode) {
       return this.value
     }
 
+    @Command()
+    raise(name: string): void {
+      throw name === "CardError" ? new ActorError(name, null) : Object.assign(new Error("gone"), { name })
+    }
+
+    @Command()
+    report(): string {
+      return "x".repeat(70_000)
+    }
+
     @Query()
     read(): number {
       return this.value
@@ -45,7 +55,7 @@ let gateways: readonly [Gateway, Gateway]
 beforeAll(async () => {
   const actors = [...FOUR_MODES.map(([name, mode]) => counterOf(name, mode)), Gate]
   development = await develop(actors, { partitions: 2, onEvent: () => undefined })
-  const options = { connect: { servers: development.servers }, callers: "open" } as const
+  const options = { connect: { servers: development.servers }, callers: "open", onError: () => undefined } as const
   gateways = [createGateway(options), createGateway(options)]
 })
 
@@ -81,6 +91,20 @@ describe.each(FOUR_MODES)("the gateway of a %s class", (name, mode) => {
     const { body } = await send(gateways[0], "GET", "/openapi.json")
     expect(JSON.stringify(body.paths[`${actors}/{key}/add`]).includes("IdempotencyKey")).toBe(hasKeys)
   })
+
+  it("tells an exception from a refusal, whatever their names", async () => {
+    const raise = async (code: string) =>
+      (await send(gateways[0], "POST", `${actors}/full/raise?name=${code}`)).body
+    expect(await raise("NoSuchKey")).toMatchObject({ status: 500, code: "ActorFailed" })
+    expect(await raise("CardError")).toMatchObject({ status: 409, code: "CardError" })
+  })
+
+  if (guaranteesOf(mode)["idempotency keys"] === true)
+    it("says that a repetition's result was too large to keep", async () => {
+      const report = () => send(gateways[0], "POST", `${actors}/once/report`, { "idempotency-key": "large" })
+      expect((await report()).status).toBe(200)
+      expect((await report()).body).toMatchObject({ status: 409, code: "ResultNotKept", tookEffect: "yes" })
+    })
 
   it("says that a refused command kept its changes", async () => {
     const { body } = await send(gateways[0], "POST", `${actors}/full/add?amount=101`)

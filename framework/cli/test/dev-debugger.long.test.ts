@@ -27,6 +27,10 @@ export class ${name} {
   @L.Command() add(): number {
     return (this.count += step) // in ${name}
   }
+  @L.Command() quote(text: string): void {
+    console.log("printed " + text)
+    throw new Error("threw " + text)
+  }
   @L.Command() print(): void {
     console.log(JSON.stringify({ time: "now", event: "halted", detail: "order-placed" }))
     console.error("<" + "x".repeat(300_000) + ">")
@@ -45,7 +49,7 @@ let port = 0
 beforeAll(async () => {
   stack.use(project)
   ;[port = 0] = await findFreePorts(1)
-  dev = stack.use(await startDev(project, `--inspect=${port}`, "--env-file", "local.env"))
+  dev = stack.use(await startDev(project, `--inspect=${port}`, "--env-file", "local.env", "--cors"))
 }, 120_000)
 afterAll(() => stack.disposeAsync())
 
@@ -90,6 +94,20 @@ it("shows every line that a command prints", async () => {
   await expect
     .poll(() => lines.every((line) => dev.output.stderr.includes(`\n${line}\n`)), LONG_POLL)
     .toBe(true)
+})
+
+it("serves a local page with --cors, and shows its text without control characters", async () => {
+  const [text, origin] = ["a\u001B]0;b\u0007\u009B\u202E\r.", "http://localhost:5173"]
+  const url = `${dev.gateway}/actors/Payment/${encodeURIComponent(text)}/quote`
+  const { status, headers } = await fetch(url, {
+    method: "POST",
+    headers: { origin },
+    body: JSON.stringify([text]),
+  })
+  expect([status, headers.get("access-control-allow-origin")]).toEqual([500, origin])
+  for (const verb of ["printed", "threw"])
+    await expect.poll(() => dev.output.stderr, LONG_POLL).toContain(String.raw`${verb} a\u001b]0;b\u0007`)
+  expect(dev.output.stderr).not.toMatch(/[^\P{Cc}\n]|\p{Bidi_Control}/u)
 })
 
 it("reloads a changed env file once the debugger continues, and keeps the debugger's port", async () => {

@@ -3,6 +3,7 @@ import { once } from "node:events"
 import { readFileSync } from "node:fs"
 import { createServer, type ServerResponse } from "node:http"
 import { request } from "node:https"
+import { connect } from "node:net"
 import { text } from "node:stream/consumers"
 import { findFreePorts } from "@lockstep/nats"
 import { afterAll, describe, expect, it, vi } from "vitest"
@@ -16,11 +17,13 @@ const PROVIDER = `http://127.0.0.1:${providerPort}`
 const POLL = { timeout: 60_000, interval: 100 }
 const REPLICAS = ["replica-r0", "replica-r1", "replica-r2"]
 
-const bank = new Deployed(`import { Command, primaryBackup, Query, Replicated, stateMachine } from "lockstep"
+const bank =
+  new Deployed(`import { Command, HttpRequest, primaryBackup, Query, Replicated, stateMachine } from "lockstep"
 class Account {
   cents = 0
   charge(cents) { return (this.cents += cents) }
   refund(cents) { return (this.cents -= cents) }
+  onHook(request, context) { return [request.text(), context.callerName] }
   charged() { return this.cents }
 }
 class Card {
@@ -29,6 +32,7 @@ class Card {
 const mark = (decorator, { prototype }, name) => decorator(prototype, name, Object.getOwnPropertyDescriptor(prototype, name))
 mark(Command(), Account, "charge")
 mark(Command({ allow: ["office"] }), Account, "refund")
+mark(Command({ args: [HttpRequest.schema({ body: "json" })] }), Account, "onHook")
 mark(Query(), Account, "charged")
 mark(Command(), Card, "charge")
 Replicated({ name: "Account", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })(Account)
@@ -41,6 +45,8 @@ const tokenOf = (caller: string): string => read(`keys/caller-${caller}.token`)
 
 /** The charges that have reached the payment provider. The test answers them. The server also collects spans. */
 const charges: Array<ServerResponse> = []
+/** The end of a connection that never begins its TLS handshake. */
+let silentClosed: Promise<unknown>
 let spans = ""
 const provider = createServer((incoming, response) => {
   if (incoming.url === "/charge") return void charges.push(response)
@@ -91,10 +97,14 @@ describe("a rendered gateway of a signed project with two groups, step by step",
       tls: true,
       callers: ["web", "office"],
       limits: { bodyBytes: "1KiB" },
+      basePath: "/api",
+      origins: ["https://shop.example"],
+      webhooks: { "Account.onHook": "office", "Account.refund": "office" },
     }
     await bank.render({ callers: ["web", "office", "batch"], groups: { cards: { partitions: 2 } }, gateway })
     supervisor.start()
     await expect.poll(() => send("/healthz"), POLL).toMatchObject({ status: 200 })
+    silentClosed = once(connect(port, "127.0.0.1").resume(), "close")
     const probe = async () =>
       (await once(spawn(process.execPath, readinessCommandOf("https", port).slice(1)), "exit"))[0]
     expect(await probe()).toBe(1)
@@ -129,6 +139,20 @@ describe("a rendered gateway of a signed project with two groups, step by step",
     expect(await asWeb("Account/cy/charge", [7], "order-1")).toEqual({ status: 200, body: 7 })
   })
 
+  it("needs no token for a webhook, unless its method cannot check the sender", async () => {
+    expect(await send("/api/actors/Account/h/onHook", { args: [1] })).toEqual({
+      status: 200,
+      body: ["[1]", "office"],
+    })
+    expect(await send("/api/actors/Account/h/refund", { args: [1] })).toMatchObject({ status: 500 })
+    expect(await asWeb("Account/h/charged")).toEqual({ status: 200, body: 0 })
+    await expect.poll(() => supervisor.output["gateway"], POLL).toContain("cannot check a signature")
+  })
+
+  it("drops a connection without a handshake", async () => {
+    expect(await silentClosed).toEqual([false])
+  }, 30_000)
+
   it("charges once if it is killed while the primary executes the command", async () => {
     const unanswered = asWeb("Card/visa/charge", [], "order-2")
     await expect.poll(() => charges.length, POLL).toBe(1)
@@ -155,6 +179,7 @@ describe("a rendered gateway of a signed project with two groups, step by step",
   })
 
   it("answers a call in progress after SIGTERM, and has logged only JSON without a token", async () => {
+    connect(port, "127.0.0.1").resume() // never begins its handshake
     const answered = asWeb("Card/visa/charge", [])
     await expect.poll(() => charges.length, POLL).toBe(2)
     const stopped = supervisor.stop("gateway")
@@ -167,7 +192,7 @@ describe("a rendered gateway of a signed project with two groups, step by step",
         .trim()
         .split("\n")
         .map((line) => JSON.parse(line).event),
-    ).toContain("started")
+    ).toEqual(expect.arrayContaining(["started", "drained"]))
     expect(output).not.toContain(tokenOf("web"))
   })
 })

@@ -151,6 +151,10 @@ describe("a problem", () => {
   })
 })
 
+it.each(["/healthz", "/readyz"])("answers %s over HTTP/1.0, without a Host", async (path) => {
+  expect(await sendRaw(server.port, `GET ${path} HTTP/1.0`, "", "")).toMatch(/^HTTP\/1.1 200/)
+})
+
 it("lists every key once, in pages", async () => {
   const keys = ["page/1", "page/2", "page/3", "page/4", "page/5"]
   await Promise.all(keys.map((key) => resultOf(post(`/${encodeURIComponent(key)}/deposit`, "[1]"))))
@@ -241,6 +245,30 @@ describe("a run", () => {
     })
     await resultOf(post("/a%2Fsaver/deposit", "[7]"))
     expect(await ended).toMatchObject({ state: "completed", result: { $bigint: "5" } })
+  })
+
+  it("waits at its start, and has its URLs whether or not it ends in time", async () => {
+    const save = (headers: object) =>
+      post("/eager/save", "[1]", { ...web, "idempotency-key": "k", ...headers })
+    const early = await save({ prefer: "wait=0.02" })
+    const ended = resultOf(save(prefer))
+    await resultOf(post("/eager/deposit", "[1]"))
+    expect(early.status).toBe(202)
+    expect(await ended).toMatchObject({ ...((await early.json()) as object), result: { $bigint: "1" } })
+  })
+
+  it.each([
+    ["/shop/", "/shop"],
+    ["/a, /b", "/a/b"],
+    ["//other.example", "/other.example"],
+    ["/../x", ""],
+  ])("has URLs under a proxy's prefix %s", async (header, prefix) => {
+    const headers = { "x-forwarded-prefix": header }
+    const { id, statusUrl } = await start("proxied", headers)
+    expect(statusUrl).toBe(`${prefix}/runs/${id}`)
+    expect(await resultOf(send("GET", "/openapi.json", headers))).toMatchObject({
+      servers: [{ url: prefix || "/" }],
+    })
   })
 
   it("reports a failure and a cancellation in its status", async () => {
