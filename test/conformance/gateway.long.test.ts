@@ -55,7 +55,11 @@ let gateways: readonly [Gateway, Gateway]
 beforeAll(async () => {
   const actors = [...FOUR_MODES.map(([name, mode]) => counterOf(name, mode)), Gate]
   development = await develop(actors, { partitions: 2, onEvent: () => undefined })
-  const options = { connect: { servers: development.servers }, callers: "open", onError: () => undefined } as const
+  const options = {
+    connect: { servers: development.servers },
+    callers: "open",
+    onError: () => undefined,
+  } as const
   gateways = [createGateway(options), createGateway(options)]
 })
 
@@ -99,12 +103,14 @@ describe.each(FOUR_MODES)("the gateway of a %s class", (name, mode) => {
     expect(await raise("CardError")).toMatchObject({ status: 409, code: "CardError" })
   })
 
-  if (guaranteesOf(mode)["idempotency keys"] === true)
-    it("says that a repetition's result was too large to keep", async () => {
-      const report = () => send(gateways[0], "POST", `${actors}/once/report`, { "idempotency-key": "large" })
+  it.for(guaranteesOf(mode)["idempotency keys"] === true ? ["large"] : [])(
+    "says that a repetition's result was too large to keep",
+    async (key) => {
+      const report = () => send(gateways[0], "POST", `${actors}/once/report`, { "idempotency-key": key })
       expect((await report()).status).toBe(200)
       expect((await report()).body).toMatchObject({ status: 409, code: "ResultNotKept", tookEffect: "yes" })
-    })
+    },
+  )
 
   it("says that a refused command kept its changes", async () => {
     const { body } = await send(gateways[0], "POST", `${actors}/full/add?amount=101`)

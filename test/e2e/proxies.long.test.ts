@@ -52,7 +52,8 @@ describe.skipIf(
         })
       await using first = await serve(0)
       await using second = await serve(1)
-      await using _proxy = startProxy(name, port, gatewayPorts)
+      await using stack = new AsyncDisposableStack()
+      stack.use(startProxy(name, port, gatewayPorts))
       const page = await browser.newPage({
         ignoreHTTPSErrors: true,
         extraHTTPHeaders: { authorization: `Bearer ${token}` },
@@ -81,7 +82,7 @@ describe.skipIf(
       await expect.poll(seen, POLL).toContain("error,error")
       await using client = await connect({ servers })
       await client.actor(Account, name).deposit(1)
-      await using _again = await serve(1)
+      stack.use(await serve(1))
       await expect.poll(seen, POLL).toMatch(/error,started,message$/)
     },
   )

@@ -131,8 +131,8 @@ describe.each([
     "passes tracestate, baggage and the flags %i through a timer and a message to an event",
     async (flags) => {
       const [received] = await contexts.with(incoming(flags), () => order(`bag${flags}`, { after: 10 }))
-      const traceparent = expect.stringMatching(`-a{32}-[0-9a-f]{16}-0${flags}`)
-      expect(received).toMatchObject({ traceparent })
+      const traceparent = expect.stringMatching(`^00-a{32}-[0-9a-f]{16}-0${flags}$`)
+      expect(received).toMatchObject({ traceparent, tracestate: "shop=blue", baggage: "tenant=acme" })
       expect(named(`bag${flags}`, "in bill")[0]?.attributes["tenant"]).toBe(flags === 1 ? "acme" : undefined)
     },
   )

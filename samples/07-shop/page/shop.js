@@ -23,9 +23,9 @@ const REASONS = {
 let order = JSON.parse(sessionStorage.getItem(user))
 
 addEventListener("unhandledrejection", ({ reason }) => (element("problem").textContent = reason.message))
-element("product").addEventListener("submit", buy)
-element("confirm").addEventListener("click", () => post(`/actors/shop/Order/${order.key}/confirm`))
-element("cancel").addEventListener("click", () => post(order.cancelUrl))
+element("product").addEventListener("submit", (event) => void buy(event))
+element("confirm").addEventListener("click", () => void post(`/actors/shop/Order/${order.key}/confirm`))
+element("cancel").addEventListener("click", () => void post(order.cancelUrl))
 
 if (user !== undefined) {
   element(user).ariaCurrent = "true"

@@ -130,6 +130,7 @@ function formatProblem(problem: Problem): string {
   return `event: problem\ndata: ${stringifyJson(problem)}\n\n`
 }
 
-function formatEvent({ key, event, cursor, traceparent }: ReceivedEvent): string {
-  return `id: ${cursor}\ndata: ${stringifyJson({ key, event: toJson(event), traceparent })}\n\n`
+/** Leaves out the baggage, which could reach a browser. */
+function formatEvent({ key, event, cursor, traceparent, tracestate }: ReceivedEvent): string {
+  return `id: ${cursor}\ndata: ${stringifyJson({ key, event: toJson(event), traceparent, tracestate })}\n\n`
 }

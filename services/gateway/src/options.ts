@@ -34,26 +34,46 @@ export interface GatewayOptions {
 
 /**
  * The subject of a request, with its names decoded. The gateway serves exactly this target. Its class, method or
- * run need not exist. `args()` returns a call's arguments in order, before any schema has transformed them.
+ * run need not exist. Each has a `kind`; docs/guides/browsers.md lists the fields.
  */
-export type GatewayTarget =
-  | {
-      readonly kind: "call"
-      readonly class: string
-      readonly key: string
-      readonly method: string
-      readonly args: () => Promise<ReadonlyArray<unknown>>
-    }
-  | { readonly kind: "keys"; readonly class: string; readonly key?: undefined; readonly prefix: string }
-  | { readonly kind: "events"; readonly class: string; readonly key: string | undefined }
-  | {
-      readonly kind: "run"
-      readonly class: string
-      readonly key: string
-      readonly id: string
-      readonly action: "status" | "cancel"
-    }
-  | { readonly kind: "openapi"; readonly class?: undefined; readonly key?: undefined }
+export type GatewayTarget = CallTarget | KeysTarget | EventsTarget | RunTarget | DocumentTarget
+
+interface CallTarget {
+  readonly kind: "call"
+  readonly class: string
+  readonly key: string
+  readonly method: string
+  /** Returns the arguments in order, before any schema has transformed them. */
+  readonly args: () => Promise<ReadonlyArray<unknown>>
+}
+
+interface KeysTarget {
+  readonly kind: "keys"
+  readonly class: string
+  readonly key?: undefined
+  readonly prefix: string
+}
+
+interface EventsTarget {
+  readonly kind: "events"
+  readonly class: string
+  /** Undefined for the events of all actors. */
+  readonly key: string | undefined
+}
+
+interface RunTarget {
+  readonly kind: "run"
+  readonly class: string
+  readonly key: string
+  readonly id: string
+  readonly action: "status" | "cancel"
+}
+
+interface DocumentTarget {
+  readonly kind: "openapi"
+  readonly class?: undefined
+  readonly key?: undefined
+}
 
 export type TargetOf<Kind> = Extract<GatewayTarget, { readonly kind: Kind }>
 

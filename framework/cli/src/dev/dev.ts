@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto"
 import { resolve } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { serveConsole } from "@lockstep/console"
-import { serveGateway } from "@lockstep/gateway"
+import { type GatewayOptions, serveGateway } from "@lockstep/gateway"
 import { type Server, startServer } from "@lockstep/nats"
 import { type GroupOverview, type GroupsObserver, observeGroups } from "@lockstep/operator/readers"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
@@ -97,7 +97,8 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
     const next = `fix the error, or delete the saved state: lockstep dev ${file} --fresh`
     throw new Failure("failed", errorMessageOf(cause), next)
   })
-  await using gateway = await startGateway({ servers, group }, await ports.take("gateway-port"), options)
+  const connect = { servers, group, baggage: manifest?.gateway?.baggage ?? [] }
+  await using gateway = await startGateway(connect, await ports.take("gateway-port"), options)
   const addresses = { servers, page: page.url, gateway: gateway.url }
   const followGroups = async (): Promise<void> => {
     const groups = namesOf(replicas)
@@ -136,7 +137,7 @@ function serverConfigOf(group: string): string {
 }
 
 async function startGateway(
-  connect: { readonly servers: string; readonly group: string },
+  connect: GatewayOptions["connect"],
   port: number,
   { cors }: DevOptions,
 ): Promise<AsyncDisposable & { readonly url: string }> {

@@ -56,7 +56,11 @@ export function gatewaySettingsOf(
     ...(gateway.basePath !== undefined && { basePath: gateway.basePath }),
     ...(gateway.origins !== undefined && { origins: gateway.origins }),
     ...(gateway.webhooks !== undefined && { webhooks: gateway.webhooks }),
-    connect: { servers: log.servers.map(natsServerUrlOf), group },
+    connect: {
+      servers: log.servers.map(natsServerUrlOf),
+      group,
+      ...(gateway.baggage && { baggage: gateway.baggage }),
+    },
     callers,
     limits,
   }

@@ -55,6 +55,11 @@ export const GatewaySchema = z
       .record(z.string(), name)
       .optional()
       .describe("Methods that need no token, as Class.method, each with the caller that it is called as."),
+    baggage: z
+      .array(z.string().regex(/^[\w!#$%&'*+.^`|~-]+$/, "must be the name of a baggage entry"))
+      .max(64, "must list at most 64 names")
+      .optional()
+      .describe("Names of the requests' baggage entries that travel with their calls. Default: none."),
     // An empty value means the defaults, because deleting the last limit leaves one.
     limits: z.preprocess((value) => (value === "" ? {} : value), limits).optional(),
   })

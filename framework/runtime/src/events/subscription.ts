@@ -1,3 +1,4 @@
+import { eventHeadersOf } from "@lockstep/actor"
 import { decode, Overloaded, type ReplicaId } from "@lockstep/core"
 import {
   EventSubscriber,
@@ -17,8 +18,12 @@ export interface ReceivedEvent<Event = unknown> {
   readonly event: Event
   /** Pass it as `after` to resume exactly after this event. Store it together with the event's effects. */
   readonly cursor: string
-  /** The W3C trace context of the call that led to the event. Absent if that call was not traced. */
+  /** The W3C trace context of the call that led to the event. Absent if that call had none. */
   readonly traceparent?: string
+  /** The W3C `tracestate` of that call, if it had one. */
+  readonly tracestate?: string
+  /** The W3C `baggage` of that call: the entries that its client's `baggage` option names. */
+  readonly baggage?: string
 }
 
 /**
@@ -116,7 +121,7 @@ export class Subscription<Event> implements EventSubscription<Event> {
       if (next === undefined) continue
       const { key, cursor, trace } = next
       const event = decode(next.event) as Event // the compiler has checked the calls of `emit`
-      yield { key, event, cursor, ...(trace !== "" && { traceparent: trace }) }
+      yield { key, event, cursor, ...eventHeadersOf(trace) }
     }
     if (this.#ended.error !== undefined) throw this.#ended.error
   }
