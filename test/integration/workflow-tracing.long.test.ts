@@ -121,6 +121,15 @@ it("puts calls, child runs, attempts and log lines into the starter's trace", as
   ])
 })
 
+it("links a wait to the call that ends it", async () => {
+  const run = await client.actor(Shop, "wait").order()
+  await expect.poll(async () => (await run.status()).waitsFor[0]?.kind, soon).toBe("until")
+  await client.actor(Shop, "wait").pay()
+  const linked = () => named("wait", "step until")[0]?.links.map(({ context }) => context.traceId)
+  await expect.poll(linked, soon).toEqual(tracesOf("wait", "Shop/pay"))
+  await run.result()
+})
+
 it("gives a run one child for each step, also for a sleep, a cancelled wait and a compensation", async () => {
   await client.actor(Shop, "steps").crash()
   const run = () => named("steps", "workflow Shop/crash")[0]

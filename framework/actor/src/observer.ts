@@ -96,7 +96,8 @@ export interface TracedStep {
 export type RunProgress =
   /** Step 0 is the run itself. */
   | { readonly _tag: "Began"; readonly step: number }
-  | { readonly _tag: "StepEnded"; readonly step: TracedStep }
+  /** `cause` is the trace context of the command after which the step has ended, if there is one. */
+  | { readonly _tag: "StepEnded"; readonly step: TracedStep; readonly cause?: string | undefined }
   | {
       readonly _tag: "Ended"
       readonly id: string

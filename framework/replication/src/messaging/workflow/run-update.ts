@@ -55,6 +55,8 @@ export interface RunSurroundings {
   readonly nowMs: number
   readonly voters: ReadonlyArray<ReplicaId>
   readonly rules: WorkflowRules
+  /** The trace context of the command after which conditions are evaluated. */
+  readonly commandTrace: string | undefined
   /** Returns the run's actor, or undefined if the actor is frozen. */
   actorOf(run: Run): WatchedActor | undefined
   /** Rebuilds a run's generator, or returns the reason why the code does not match. */
@@ -183,7 +185,7 @@ export class RunUpdate {
     this.#effects.delete(step)
     if (endedMs < atMs && execution.rules.rescuesRuns) this.#note({ _tag: "Ended", step }, endedMs)
     this.#record(input)
-    this.#trace?.(endOf(open, failureOf(outcome)?.code))
+    this.#trace?.({ ...endOf(open, failureOf(outcome)?.code), cause: this.#around.commandTrace })
     this.#carryOut(outputs)
   }
 
@@ -522,7 +524,7 @@ type Crash = ExecutionOutput & { readonly _tag: "Crashed" }
 function endOf(
   { number, spec, target, isUndo, startedMs }: RecordedStep,
   error: string | undefined,
-): RunProgress {
+): RunProgress & { readonly _tag: "StepEnded" } {
   return { _tag: "StepEnded", step: { number, kind: spec.kind, target, isUndo, startedMs, error } }
 }
 

@@ -266,7 +266,7 @@ export class WorkflowEngine implements WorkflowHooks {
 
   /** Evaluates the conditions that wait for an actor. The gate counts every waiting run, whatever this replica omits. */
   #checkConditions(actor: ActionOrigin): void {
-    const [{ gate, determinism }, around] = [this.#options, this.#surroundings()]
+    const [{ gate, determinism }, around] = [this.#options, this.#surroundings(actor.trace)]
     const stateOf = (run: Run): object | undefined => around.actorOf(run)?.current
     const mayOmit = determinism === "guarded" && gate?.mayRefuse !== true
     const stale = mayOmit ? this.#waiting.selectStale(actor, stateOf) : undefined
@@ -456,7 +456,7 @@ export class WorkflowEngine implements WorkflowHooks {
   }
 
   /** The result copies an actor at most once, so use it only until the next command. */
-  #surroundings(): RunSurroundings {
+  #surroundings(commandTrace?: string): RunSurroundings {
     const { actors } = this.#options
     const { seq, nowMs, observer } = this.#entry
     let actor: WatchedActor | undefined
@@ -476,6 +476,7 @@ export class WorkflowEngine implements WorkflowHooks {
         })
       },
       replay: (run) => replayRun(run, this.#options, workflowRulesOf(this.#entry.semantics)),
+      commandTrace,
       tracerOf: this.#tracerOf,
       report({ type, key, member, token, trace }, output) {
         const run = { type, member, key, seq, id: token, client: "", runTrace: runTraceOf({ trace, token }) }

@@ -32,7 +32,7 @@ export function exportDerivedSpan({
   const [own, above] = [parseTraceparent(bareTraceOf(trace)), decodeTraceContext(parent ?? trace)]
   if (own === undefined || above === undefined) return
   // The start may come from another machine's clock.
-  const startTime = new Date(Math.min(startMs, endMs))
+  const startTime = Math.min(startMs, endMs)
   const span = registeredTracer()?.startSpan(name, { ...options, startTime }, above)
   if (span?.isRecording() !== true) return
   // OpenTelemetry's API cannot choose an id, but exporters read these fields only once the span has ended.
@@ -41,5 +41,5 @@ export function exportDerivedSpan({
   if (parent === undefined)
     for (const field of ["parentSpanContext", "parentSpanId"]) Reflect.set(span, field, undefined)
   if (failure !== undefined) span.setStatus({ code: SpanStatusCode.ERROR, message: failure })
-  span.end(new Date(endMs))
+  span.end(endMs)
 }

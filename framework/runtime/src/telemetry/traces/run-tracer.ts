@@ -1,9 +1,18 @@
-import { type RunProgress, runTraceOf, type TracedRun, type TracedStep } from "@lockstep/actor"
+import {
+  bareTraceOf,
+  isSampled,
+  type RunProgress,
+  runTraceOf,
+  type TracedRun,
+  type TracedStep,
+} from "@lockstep/actor"
 import type { Attributes } from "@opentelemetry/api"
 import { ATTRIBUTES, SPANS } from "../names.ts"
+import { toWallClockMs } from "./clock.ts"
 import { registeredTracer } from "./in-commands.ts"
 import { RecentMap } from "./recent-map.ts"
 import type { DerivedSpan } from "./derived-span.ts"
+import { parseTraceparent } from "./traceparent.ts"
 
 interface RunTracerOptions {
   readonly attributes: Attributes
@@ -25,9 +34,9 @@ export class RunTracer {
     if (registeredTracer() === undefined) return
     switch (progress._tag) {
       case "Began":
-        return this.#starts.set(`${run.token} ${progress.step}`, Date.now())
+        return this.#starts.set(`${run.token} ${progress.step}`, toWallClockMs(performance.now()))
       case "StepEnded":
-        return this.#endStep(run, progress.step)
+        return this.#endStep(run, progress.step, progress.cause)
       case "Ended": {
         const { id, state, error } = progress
         return this.#end(
@@ -48,11 +57,13 @@ export class RunTracer {
     }
   }
 
-  #endStep(run: TracedRun, step: TracedStep): void {
+  #endStep(run: TracedRun, step: TracedStep, cause = ""): void {
     const { number, kind, target, isUndo, error } = step
     // A call's target has the actor's key, which may be personal data.
     const subject = kind === "effect" ? target : target.replace(/\(".*"\)\./s, "/") || kind
+    const command = isSampled(cause) ? parseTraceparent(bareTraceOf(cause)) : undefined
     this.#end(run, step, {
+      links: command === undefined ? [] : [{ context: command }],
       name: SPANS.step(isUndo ? "undo" : "step", subject),
       parent: runTraceOf(run),
       attributes: { [ATTRIBUTES.stepNumber]: number, [ATTRIBUTES.stepKind]: kind },
@@ -70,7 +81,7 @@ export class RunTracer {
       ...span,
       trace: runTraceOf(run, number),
       startMs: this.#starts.get(`${run.token} ${number}`) ?? startedMs,
-      endMs: Date.now(),
+      endMs: toWallClockMs(performance.now()),
       attributes: {
         ...attributes,
         ...span.attributes,
