@@ -5,11 +5,13 @@ import {
   context,
   createContextKey,
   type HrTime,
+  propagation,
   ROOT_CONTEXT,
   trace,
   TraceFlags,
 } from "@opentelemetry/api"
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks"
+import { CompositePropagator, W3CBaggagePropagator, W3CTraceContextPropagator } from "@opentelemetry/core"
 import {
   type ReadableSpan,
   type Sampler,
@@ -58,6 +60,9 @@ export function sendSpansToDev(options: DevTracingOptions): DevTracing {
   const spanLimits = { attributeValueLengthLimit: 8192 }
   trace.setGlobalTracerProvider(new TracerProvider({ sampler, spanLimits, spanProcessors: [sender] }))
   context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable())
+  const propagators = [new W3CTraceContextPropagator(), new W3CBaggagePropagator()]
+  if (!process.env["OTEL_PROPAGATORS"])
+    propagation.setGlobalPropagator(new CompositePropagator({ propagators }))
   return {
     isPrivate: true,
     shutdown() {

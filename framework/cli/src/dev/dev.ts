@@ -18,6 +18,7 @@ import { PORT_FLAGS, type PortFlag, ReservedPorts } from "./ports.ts"
 import { CANDIDATE_BUNDLE_FILE, Reloader } from "./reloader.ts"
 import { DevReplicas } from "./replicas.ts"
 import { chooseDefaultGroup } from "./saved-state.ts"
+import { startDevTelemetry } from "./telemetry.ts"
 import { readProjectManifest } from "./project-manifest.ts"
 import { RUNNING_FILE, type RunningDev } from "../deployment/running-dev.ts"
 
@@ -58,7 +59,8 @@ export async function runDev(options: DevOptions): Promise<void> {
 async function serve(file: string, options: DevOptions, signal: AbortSignal): Promise<never> {
   using folder = new DevStateFolder(resolve(file))
   const manifest = await readProjectManifest(folder.project)
-  const reloader = new Reloader(resolve(file), new EnvFiles(options.envFiles, folder.project), folder, signal)
+  const envFiles = new EnvFiles(options.envFiles, folder.project)
+  const reloader = new Reloader(resolve(file), envFiles, folder, signal)
   const needs = await reloader.prepare(manifest).catch((cause: unknown) => {
     throw new Failure("usage", `${file} cannot be loaded: ${errorMessageOf(cause)}`, RETRY_ADVICE)
   })
@@ -73,6 +75,7 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
   })
   const servers = server.url
   await using observer = new DevGroupsObserver(servers)
+  await using _ = await startDevTelemetry(envFiles, { servers, group })
   await using activity = await startDevActivity({ servers, port: await ports.take("trace-port") })
   await using page = await serveConsole({
     port: await ports.take("page-port"),

@@ -37,6 +37,16 @@ export function withNonOpenTelemetryParentSpan<Result>(
 /**
  * Calls `run`, and makes `parent` the trace context of its actor calls. Unlike OpenTelemetry's `context.with`, it
  * needs no SDK. So a server that records no spans can still pass its callers' context on to the replicas.
+ *
+ * @example
+ * ```ts
+ * import { ROOT_CONTEXT, type SpanContext, trace } from "@opentelemetry/api"
+ * import { type DynamicClient, withTraceContext } from "lockstep/dynamic"
+ *
+ * function cancel(client: DynamicClient, id: string, caller: SpanContext) {
+ *   return withTraceContext(trace.setSpanContext(ROOT_CONTEXT, caller), () => client.run(id).cancel())
+ * }
+ * ```
  */
 export function withTraceContext<Result>(parent: Context, run: () => Result): Result {
   isUsed = true
