@@ -111,11 +111,14 @@ export class BenchGroup implements AsyncDisposable {
   }
 
   async connect(): Promise<Client> {
-    this.#client ??= await this.#processes.connect({
-      group: this.#group,
-      limits: this.#options.limits ?? { deadlineMs: DEADLINE_MS },
-    })
+    this.#client ??= await this.connectAnother()
     return this.#client
+  }
+
+  /** Returns a new client, which the caller closes. */
+  connectAnother(options?: Partial<ConnectOptions>): Promise<Client> {
+    const limits = this.#options.limits ?? { deadlineMs: DEADLINE_MS }
+    return this.#processes.connect({ group: this.#group, limits, ...options })
   }
 
   /** Restarts replicas with different settings. */

@@ -103,6 +103,7 @@ interface Variant {
   readonly requests?: Sampler
   /** Samples calls outside a request. If unset, calls are not traced. */
   readonly calls?: Sampler
+  readonly compactTraces?: boolean
   /** The name of the baseline variant: the same program with untraced calls. */
   readonly by?: string
 }
@@ -126,6 +127,14 @@ function variants(plain: BenchGroup, traced: BenchGroup): ReadonlyArray<Variant>
       group: traced,
       requests: some,
       calls: never,
+      by: "requests traced, 1 % sampled",
+    },
+    {
+      name: "and their calls, 1 % sampled, compact",
+      group: traced,
+      requests: some,
+      calls: never,
+      compactTraces: true,
       by: "requests traced, 1 % sampled",
     },
     { name: "each call a root, none sampled", group: traced, calls: never, by: "no SDK" },
@@ -157,7 +166,8 @@ class Subject {
   }
 
   async measure(work: Work, sinkUrl: string, round: "counted" | "forgotten"): Promise<void> {
-    const client = await this.variant.group.connect()
+    const { group, compactTraces = false } = this.variant
+    await using client = await group.connectAnother({ compactTraces })
     const counters = KEYS.map((key) => client.actor(Voted, key))
     await using sdk = register(this.variant, sinkUrl)
     const requests = { calls: CALLS_OF_REQUEST, within: sdk.within }

@@ -116,6 +116,15 @@ it("reads the headers of the registered propagator, and no others", async () => 
   expect(served().map((span) => span.parentSpanContext?.spanId)).toEqual([SPAN, undefined])
 })
 
+it("gives a call one span under compactTraces", async () => {
+  await using gateway = createGateway({
+    connect: { servers: development.servers, compactTraces: true },
+    callers: "open",
+  })
+  await gateway.fetch(new Request(`http://localhost${KNOCK}?word=a`, { method: "POST" }))
+  expect(spans().map(({ name }) => name)).toEqual(["home/Door/knock", "POST /actors/home/Door/{key}/knock"])
+})
+
 it("leaves the span and the metrics to an instrumented server, but not to a span that has ended", async () => {
   await using meters = new Meters()
   const connect = { servers: development.servers, traceKeys: true }

@@ -43,6 +43,11 @@ export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
    * personal data.
    */
   readonly traceKeys?: boolean
+  /**
+   * If true, a sampled call to a state machine has one span, and none on the replicas unless they disagree. The
+   * commands of a class with `messaging` keep all their spans. Default: false.
+   */
+  readonly compactTraces?: boolean
 }
 
 /**

@@ -31,6 +31,7 @@ export interface GroupClientOptions {
   readonly onDissent?: (dissent: Dissent) => void
   readonly baggage?: ReadonlyArray<string>
   readonly traceKeys?: boolean
+  readonly compactTraces?: boolean
 }
 
 /** Calls one group. Holds one {@link PartitionClient} per partition and mode, each created on first use. */
@@ -140,6 +141,7 @@ export class GroupClient implements GroupBackend {
       onDissent,
       baggage,
       traceKeys,
+      compactTraces: this.#options.compactTraces === true,
       options: {
         group,
         partition,

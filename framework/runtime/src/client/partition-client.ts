@@ -106,19 +106,17 @@ export class PartitionClient {
     readonly onDissent: (dissent: Dissent) => void
     readonly baggage: ReadonlyArray<string>
     readonly traceKeys: boolean
+    readonly compactTraces: boolean
   }) {
     const { group, partition, client } = partitionClient.options
     this.#options = partitionClient.options
     this.#noQuorums = new NoQuorumLogger({ mode: partitionClient.mode, group, partition })
     this.#calls = new CallTracer({
-      mode: partitionClient.mode,
+      ...partitionClient,
       group,
       partition,
       client,
       replicas: partitionClient.options.roster.voters.length,
-      baggage: partitionClient.baggage,
-      traceKeys: partitionClient.traceKeys,
-      connection: partitionClient.connection,
       notify: (notice) =>
         partitionClient.connection.publish(retroactiveTraceRequestSubject(group, partition), notice),
     })

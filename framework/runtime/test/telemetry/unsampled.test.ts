@@ -63,7 +63,15 @@ const decision: Decision = {
   spans: new Map(),
 }
 
-function partitionClient() {
+const undecided = {
+  needed: 3,
+  missing: [],
+  command: undefined,
+  detail: "Nobody agrees.",
+  testimonies: [{ replica: r0, seq: 7, digest: digest("wrong"), outcome: undefined }],
+}
+
+function partitionClient({ compactTraces = false, target = callee } = {}) {
   const notices: Array<NonNullable<ReturnType<typeof decodeRetroactiveTraceRequest>>> = []
   const calls = new CallTracer({
     mode,
@@ -73,6 +81,7 @@ function partitionClient() {
     replicas: 5,
     baggage: [],
     traceKeys: true,
+    compactTraces,
     notify: (bytes) => {
       const notice = decodeRetroactiveTraceRequest(bytes)
       if (notice === undefined) throw new Error("a notice that nobody understands")
@@ -85,7 +94,7 @@ function partitionClient() {
     const made = Array.from(
       { length: count },
       (_, place) =>
-        new PendingCall([callee, args, undefined], caller, { parent: context.active(), turn, place }),
+        new PendingCall([target, args, undefined], caller, { parent: context.active(), turn, place }),
     )
     calls.begin(made, turn)
     return made
@@ -312,14 +321,6 @@ describe("an unsampled call", () => {
 })
 
 describe("an unsampled call without a quorum", () => {
-  const undecided = {
-    needed: 3,
-    missing: [],
-    command: undefined,
-    detail: "Nobody agrees.",
-    testimonies: [{ replica: r0, seq: 7, digest: digest("wrong"), outcome: undefined }],
-  }
-
   it("is traced with its original times, with one notice for all calls that failed together", () => {
     const { begin, calls, notices } = partitionClient()
     const made = begin(20)
@@ -371,6 +372,40 @@ describe("an unsampled call without a quorum", () => {
       calls.flush()
     }
     expect(named("test/Box/put")).toHaveLength(RETROACTIVE_TRACES_PER_SECOND_MAX)
+  })
+})
+
+describe("a sampled call under compactTraces", () => {
+  beforeEach(() => {
+    const above = { traceId: "a".repeat(32), spanId: "b".repeat(16), traceFlags: TraceFlags.SAMPLED }
+    const active = vi.spyOn(context, "active").mockReturnValue(trace.setSpanContext(ROOT, above))
+    return () => active.mockRestore()
+  })
+
+  it("has one span, and gets the others below it after a dissent", () => {
+    const { decide, dissents, notices } = partitionClient({ compactTraces: true })
+    decide(7)
+    const attributes = { "lockstep.log.seq": 7, "lockstep.votes.match": 3 }
+    expect(recorder.spans).toMatchObject([{ name: "test/Box/put", attributes, ends: [undefined] }])
+    dissents(r3, 7)
+    const [compact, full] = named("test/Box/put")
+    expect([full?.parent?.spanId, notices.length]).toEqual([compact?.spanContext().spanId, 1])
+  })
+
+  it("asks the replicas for their spans if it finds no quorum", () => {
+    const { begin, calls, notices } = partitionClient({ compactTraces: true })
+    const made = begin()
+    for (const call of made)
+      calls.failed({ call, error: new NoQuorum({ ...undecided, seq: 7 }), calls: made }, 30)
+    calls.flush()
+    expect(recorder.spans[0]).toMatchObject({ attributes: { "error.type": "NoQuorum" }, ends: [undefined] })
+    expect(notices).toMatchObject([{ seq: 7 }])
+  })
+
+  it.each([false, true])("sends its context only if its class has messaging: %s", (messaging) => {
+    const target = { ...callee, definition: { ...definition, messaging } }
+    const [made] = partitionClient({ compactTraces: true, target }).begin()
+    expect(made?.trace !== undefined).toBe(messaging)
   })
 })
 

@@ -7,6 +7,7 @@ import {
   SpanKind,
   type SpanOptions,
   SpanStatusCode,
+  trace,
   type Tracer,
 } from "@opentelemetry/api"
 import { toWallClockMs } from "./clock.ts"
@@ -125,6 +126,38 @@ export class CallSpan {
 
   failed(error: LockstepError): void {
     this.sent()
+    setSpanFailure(this.#call, error)
+    this.#call.end()
+  }
+}
+
+/** The only span of a sampled call under `compactTraces`. The replicas do not learn of the trace. */
+export class CompactCallSpan {
+  readonly traceContext = undefined
+  readonly #call: Span
+  readonly #parent: Context
+
+  constructor(call: Span, parent: Context) {
+    this.#call = call
+    this.#parent = parent
+  }
+
+  get context(): Context {
+    return trace.setSpan(this.#parent, this.#call)
+  }
+
+  sent(): void {
+    // No span covers the sending.
+  }
+
+  settled({ outcome, seq, decision }: CallResult): void {
+    if (seq !== undefined) this.#call.setAttribute(ATTRIBUTES.logSeq, seq)
+    if (decision !== undefined) this.#call.setAttributes(voteAttributesOf(decision))
+    setSpanOutcome(this.#call, outcome)
+    this.#call.end()
+  }
+
+  failed(error: LockstepError): void {
     setSpanFailure(this.#call, error)
     this.#call.end()
   }

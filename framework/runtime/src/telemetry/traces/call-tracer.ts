@@ -13,7 +13,7 @@ import {
   type Tracer,
 } from "@opentelemetry/api"
 import { encodeBaggage } from "./baggage.ts"
-import { CallSpan, type TracedMethod, type CallSpanSetup } from "./call-span.ts"
+import { CallSpan, CompactCallSpan, type TracedMethod, type CallSpanSetup } from "./call-span.ts"
 import { isDevServer, newDevTraceparent } from "./dev-server.ts"
 import { registeredTracer } from "./in-commands.ts"
 import { hasSeenNonOpenTelemetrySpan } from "./foreign-span.ts"
@@ -35,7 +35,7 @@ import {
  * The tracing state of one call. It is either the spans that the client created for the call, or only the
  * caller's trace context, which the client forwards to the replicas.
  */
-export type CallTrace = CallSpan | PropagatedTrace
+export type CallTrace = CallSpan | CompactCallSpan | PropagatedTrace
 
 /** A call about to be sent, with the caller's trace context. */
 export interface OutgoingCall {
@@ -85,6 +85,7 @@ export class CallTracer {
   readonly #sending: CallSpanSetup["sending"]
   readonly #baggage: ReadonlyArray<string>
   readonly #traceKeys: boolean
+  readonly #isCompact: boolean
   /** Whether the server is that of `lockstep dev`, where calls without a trace get one. */
   readonly #isDev: boolean
   /** Whether commands do no I/O, so that only their messages, events and runs can pass a context on. */
@@ -109,6 +110,7 @@ export class CallTracer {
     readonly baggage: ReadonlyArray<string>
     /** Whether spans include the actor's key. */
     readonly traceKeys: boolean
+    readonly compactTraces: boolean
     readonly connection?: Pick<Connection, "server">
     /**
      * Sends the partition's replicas a request to create spans for unsampled calls on which their votes
@@ -120,6 +122,7 @@ export class CallTracer {
     this.#baggage = partitionClient.baggage
     this.#traceKeys = partitionClient.traceKeys
     this.#isDev = partitionClient.connection !== undefined && isDevServer(partitionClient.connection)
+    this.#isCompact = partitionClient.compactTraces && !this.#isDev
     this.#isDeterministic = mode.traits.executes === "all"
     this.#samplerAttributes = { [ATTRIBUTES.rpcSystem]: RPC_SYSTEM, [ATTRIBUTES.group]: group }
     this.#sampledAttributes = {
@@ -193,8 +196,8 @@ export class CallTracer {
   }
 
   /**
-   * Starts a call's span. If the sampler drops the span, returns the span's context, so that the call can
-   * still be traced later if the replicas disagree on its result. Otherwise returns undefined.
+   * Starts a call's span. If the replicas will make no spans, returns the span's context, so that the call
+   * can still be traced later if they disagree on its result. Otherwise returns undefined.
    */
   #begin(tracer: Tracer, made: OutgoingCall, method: TracedMethod): SpanContext | undefined {
     const { parent } = made
@@ -204,6 +207,10 @@ export class CallTracer {
       return span.spanContext()
     }
     if (this.#traceKeys) span.setAttribute(ATTRIBUTES.actorKey, made.callee.key)
+    if (this.#isCompact && this.#isLeaf(made.callee)) {
+      made.span = new CompactCallSpan(span.setAttributes(method.sampledAttributes), parent)
+      return span.spanContext()
+    }
     const spanSetup = this.#spanSetupFor(tracer, method)
     const baggage = encodeBaggage(parent, this.#baggage)
     made.span = new CallSpan(
@@ -216,10 +223,13 @@ export class CallTracer {
 
   /** Without the decision, the next service would start a trace of its own. */
   #passOnUnsampled(made: OutgoingCall, span: Span | undefined): void {
-    const { definition, member } = made.callee
-    if (span === undefined || (this.#isDeterministic && (!definition.messaging || member.kind === "query")))
-      return
+    if (span === undefined || this.#isLeaf(made.callee)) return
     made.unsampledTrace = encodeTraceContext(span, encodeBaggage(made.parent, this.#baggage))
+  }
+
+  /** Whether a call can lead to no other call. */
+  #isLeaf({ definition, member }: ActorCallTarget): boolean {
+    return this.#isDeterministic && (!definition.messaging || member.kind === "query")
   }
 
   /** Records that calls were sent, or resent, to the log or the primary. */
@@ -246,9 +256,8 @@ export class CallTracer {
    */
   failed(failed: FailedCall<InFlightCall>, nowMs: number): Context | undefined {
     const { span } = failed.call
-    if (span === undefined) return this.#isTracing ? this.#unsampled?.failed(failed, nowMs) : undefined
-    span.failed(failed.error)
-    return span.context
+    span?.failed(failed.error)
+    return this.#unsampled?.failed(failed, nowMs) ?? span?.context
   }
 
   /**

@@ -67,9 +67,9 @@ export interface FailedCall<Waiting extends CallInEventLoopTurn = CallInEventLoo
  */
 export interface UnsampledCallTraceData {
   /**
-   * One item per call: a span context that identifies the call's trace, or undefined if the call was sampled.
+   * One item per call: a span context that identifies the call's trace, or undefined if it has all its spans.
    * The context belongs either to the caller's unsampled parent span, or to the call's own non-recording
-   * span.
+   * or compact span.
    */
   readonly above: ReadonlyArray<SpanContext | undefined>
   /** The method of each call, sampled or not. */
