@@ -60,3 +60,8 @@ jobs:
           OTELCOL=$(npm run --silent setup:collector)
           test -n "$OTELCOL"
           OTELCOL=$OTELCOL npx vitest run test/integration/collector.long.test.ts
+      - name: Test the Go client, and fuzz the gateway
+        if: ${{ !cancelled() }}
+        run: |
+          apt-get update && apt-get install -y python3-venv
+          npm run test:clients

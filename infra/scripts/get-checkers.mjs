@@ -1,5 +1,5 @@
 // Installs missing external programs that tests use: validators for rendered deployment files and for the hosted
-// workflow, a browser, and two users of OpenAPI documents. Debian packages need root; the others go into .cache.
+// workflow, a browser, proxies, and users of OpenAPI documents. Debian packages need root; the others go into .cache.
 // A program that cannot be installed is reported on stderr. In CI (CI=true) the exit code is then 1. Elsewhere it is
 // 0, and the tests that need the program are skipped. Runs on Node 20.
 import { spawnSync } from "node:child_process"
@@ -23,6 +23,8 @@ const ENVIRONMENTS = {
   checkers: ["kubernetes-validate==1.37.0"],
   "http-checkers": ["schemathesis==4.32.5", "openapi-python-client==0.29.1"],
 }
+/** They are not among the project's dependencies, because the generator needs an older TypeScript. */
+const NPM_PACKAGES = ["openapi-typescript@7.13.0", "openapi-fetch@0.17.0", "typescript@5.9.3"]
 const ACTIONLINT_VERSION = "1.7.12"
 
 /** The output of the last command that failed. */
@@ -30,6 +32,7 @@ let lastFailure = ""
 
 installDebianPackages()
 installPythonPackages()
+installNpmPackages()
 installActionlint()
 
 function installDebianPackages() {
@@ -43,6 +46,9 @@ function installDebianPackages() {
     succeeds("apt-get", "update") &&
       succeeds("apt-get", "install", "-y", "--no-install-recommends", ...names),
   )
+  // Debian starts a server that it installs. The tests start their own.
+  for (const name of ["nginx", "haproxy"])
+    if (names.includes(name)) succeeds("systemctl", "disable", "--now", name)
 }
 
 function installPythonPackages() {
@@ -55,6 +61,14 @@ function installPythonPackages() {
         succeeds(join(venv, "bin/pip"), "install", "--no-compile", ...packages),
     )
   }
+}
+
+function installNpmPackages() {
+  const prefix = join(CACHE, "openapi-typescript")
+  if (succeeds(join(prefix, "node_modules/.bin/openapi-typescript"), "--version")) return
+  mkdirSync(prefix, { recursive: true })
+  const flags = ["--prefix", prefix, "--ignore-scripts", "--no-audit", "--no-fund"]
+  report(NPM_PACKAGES.join(" "), succeeds("npm", "install", ...flags, ...NPM_PACKAGES))
 }
 
 /** Takes conda-forge's build if micromamba is present. Building it with Go is much slower. */

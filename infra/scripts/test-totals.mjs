@@ -13,6 +13,8 @@ const EXCUSED = [
   /test\/conformance\/command-rules\S* .*idempotency key/,
   // Building the collector takes minutes, so the hosted workflow runs this test after each soak.
   /test\/integration\/collector\./,
+  // These take minutes too, and also run after each soak.
+  /test\/clients\/.*\(thorough\)/,
   // Only root can give a file to another user.
   ...(process.getuid?.() === 0 ? [] : [/keeps a key readable to the user of a running unit/]),
 ]

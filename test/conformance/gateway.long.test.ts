@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { createGateway, type Gateway, serveGateway } from "@lockstep/gateway"
 import type { ReplicationMode } from "@lockstep/replication"
-import { ActorError, Command, primaryBackup, Query, Replicated } from "lockstep"
+import { ActorError, Command, HttpRequest, primaryBackup, Query, Replicated } from "lockstep"
 import { type Development, develop } from "lockstep/develop"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { FOUR_MODES, guaranteesOf } from "./modes.ts"
@@ -26,6 +26,11 @@ function counterOf(name: string, mode: ReplicationMode) {
     @Command()
     report(): string {
       return "x".repeat(70_000)
+    }
+
+    @Command({ args: [HttpRequest.schema({ body: "bytes", headers: ["x-unit"] })] })
+    measure(request: HttpRequest): string {
+      return `${(this.value += request.text().length)} ${request.headers["x-unit"]}`
     }
 
     @Query()
@@ -68,8 +73,14 @@ afterAll(async () => {
   await development.close()
 })
 
-async function send({ fetch }: Gateway, method: string, path: string, headers = {}) {
-  const response = await fetch(new Request(`http://localhost${path}`, { method, headers }))
+async function send(
+  { fetch }: Gateway,
+  method: string,
+  path: string,
+  headers = {},
+  body: string | null = null,
+) {
+  const response = await fetch(new Request(`http://localhost${path}`, { method, headers, body }))
   const session = response.headers.get("lockstep-session") ?? ""
   return { status: response.status, body: JSON.parse(await response.text()), session }
 }
@@ -111,6 +122,16 @@ describe.each(FOUR_MODES)("the gateway of a %s class", (name, mode) => {
       expect((await report()).body).toMatchObject({ status: 409, code: "ResultNotKept", tookEffect: "yes" })
     },
   )
+
+  it("passes a whole request of the stated size, and names the limit for a larger one", async () => {
+    const measure = (bytes: number) =>
+      send(gateways[0], "POST", `${actors}/large/measure`, { "x-unit": "bytes" }, "x".repeat(bytes))
+    expect((await measure(1021 * 1024)).body).toBe(`${1021 * 1024} bytes`)
+    expect((await measure(1024 * 1024)).body).toMatchObject({
+      tookEffect: "no",
+      detail: expect.stringMatching(/the limit is 1045\d{3} bytes/),
+    })
+  })
 
   it("says that a refused command kept its changes", async () => {
     const { body } = await send(gateways[0], "POST", `${actors}/full/add?amount=101`)

@@ -1,8 +1,9 @@
 import { spawn } from "node:child_process"
 import { once } from "node:events"
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
-import { delimiter, join } from "node:path"
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs"
+import { join } from "node:path"
 import { afterAll, beforeAll, expect, it, vi } from "vitest"
+import { LACKS_TOOLS, runSchemathesis, runTool, THOROUGH_TIMEOUT_MS } from "../clients/tools.ts"
 import { buildPackage } from "../package.ts"
 import { root } from "../source.ts"
 import { run } from "./sample.ts"
@@ -10,8 +11,6 @@ import { run } from "./sample.ts"
 await buildPackage()
 
 const sample = join(root, "samples/07-shop")
-const tools = join(root, ".cache/http-checkers/bin")
-const lacksTools = !existsSync(join(tools, "schemathesis"))
 
 const stack = new AsyncDisposableStack()
 let folder = ""
@@ -45,12 +44,12 @@ it("07-shop runs on one `lockstep dev`, and prints what its README shows", async
 })
 
 it.skipIf(
-  lacksTools, // infra/scripts/get-checkers.mjs installs them
+  LACKS_TOOLS, // infra/scripts/get-checkers.mjs installs them
 )("a generated Python client buys", async () => {
   const source = ["--url", `${gateway()}/openapi.json`, "--output-path", "shop_client"]
-  await runTool("openapi-python-client", "generate", ...source, "--meta", "none", "--fail-on-warning")
+  await runTool(folder, "openapi-python-client", "generate", ...source, "--meta", "none", "--fail-on-warning")
   expect(
-    (await runTool("python", join(import.meta.dirname, "shop-purchase.py"), gateway())).split("\n"),
+    (await runTool(folder, "python", join(import.meta.dirname, "shop-purchase.py"), gateway())).split("\n"),
   ).toEqual([
     "checkout 202 completed 3000 1800",
     "wallet 0",
@@ -61,23 +60,9 @@ it.skipIf(
 })
 
 it.skipIf(
-  lacksTools, // infra/scripts/get-checkers.mjs installs them
-)("Schemathesis finds no failure", async () => {
-  // An event stream has no end. Without this setting, each one is read until the request times out.
-  writeFileSync(join(folder, "schemathesis.toml"), "max-stream-events = 1\n")
-  const examples = process.env["SCHEMATHESIS_EXAMPLES"] ?? "3"
-  const report = await runTool("schemathesis", "run", `${gateway()}/openapi.json`, "--max-examples", examples)
+  LACKS_TOOLS, // infra/scripts/get-checkers.mjs installs them
+)("Schemathesis finds no failure", { timeout: THOROUGH_TIMEOUT_MS }, async () => {
+  const report = await runSchemathesis(folder, gateway())
   expect(report).toMatch(/\d+ generated, \d+ passed/)
   expect(output).not.toMatch(/dead letter|threw/i)
 })
-
-/** Returns the output of a program of the Python environment, which must succeed. */
-async function runTool(program: string, ...args: ReadonlyArray<string>): Promise<string> {
-  const env = { ...process.env, PATH: tools + delimiter + process.env["PATH"], PYTHONPATH: folder }
-  const child = spawn(join(tools, program), args, { cwd: folder, env })
-  let text = ""
-  for (const stream of [child.stdout, child.stderr]) stream.on("data", (chunk) => (text += chunk))
-  const [code] = await once(child, "close")
-  if (code !== 0) throw new Error(`${program} exited with ${code}:\n${text}`)
-  return text
-}

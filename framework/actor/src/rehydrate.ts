@@ -127,6 +127,23 @@ export function rebuildInstanceFromPlainData(
   return undefined
 }
 
+/** Returns the issues for which the schema rejects plain data. Returns none if it throws or is asynchronous. */
+export function schemaIssuesOf(
+  schema: StandardSchemaV1 | undefined,
+  data: unknown,
+): ReadonlyArray<StandardSchemaV1.Issue> {
+  try {
+    const probe = validate(schema, data)
+    // Only the standard interface gives Zod's issues their messages.
+    const result = isThenable(probe) ? probe : schema?.["~standard"].validate(data)
+    if (!isThenable(result)) return result?.issues ?? []
+    ignoreRejection(result)
+  } catch {
+    // The text of an exception may differ between engines.
+  }
+  return []
+}
+
 /**
  * Validates `data` against the schema. For a Zod schema, calls Zod's internal API instead of the Standard
  * Schema interface. Zod's implementation of that interface first tries to validate synchronously. If an

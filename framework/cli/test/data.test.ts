@@ -89,6 +89,8 @@ describe("an import's input", () => {
 
   it.each([
     ["key;sum\na;1.234", "2: sum must be an unambiguous number"],
+    ["key,sum\na,1234567890123456800", "2: sum must be small enough"],
+    ['{"key":"a","sum":1234567890123456800}', "cannot hold exactly"],
     ["key,sum\na,9007199254740993", "2: sum must be small enough"],
     ["key,sum\na,1,5", "2: column 3 has a value, but no name"],
     ["key,since\na,01/02/2030", "2: since must be a date"],

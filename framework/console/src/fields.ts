@@ -1,4 +1,4 @@
-import { isJsonObject } from "@lockstep/runtime/dynamic"
+import { isCoercing, isJsonObject } from "@lockstep/runtime/dynamic"
 import {
   type ApiMethod,
   type ApiParameter,
@@ -49,7 +49,8 @@ export function argumentsOfForm({ parameters, target }: ApiMethod, form: URLSear
     if (text === "" && (isOptional || !takesEmptyText(schema))) return []
     try {
       if (choicesOf(schema) !== undefined) return [[name, parseJson(text)]]
-      return [[name, tag === undefined ? jsonFromText(parameter, text) : { [tag]: text.trim() }]]
+      if (tag === undefined) return [[name, jsonFromText(parameter, text)]]
+      return [[name, isCoercing(schema) ? jsonFromText(parameter, text.trim()) : { [tag]: text.trim() }]]
     } catch (cause) {
       throw cause instanceof InvalidJson ? new InvalidJson({ target, path: name }, cause.problem) : cause
     }

@@ -1,12 +1,10 @@
 import type { HttpRequestOptions } from "lockstep"
 import { type ApiMethod, argumentsFromJson, InvalidJson, type Json, parseJson } from "lockstep/dynamic"
 import { checkDepth, readBody, readWholeBody } from "./body.ts"
-import type { Exchange } from "./exchange.ts"
+import type { Incoming } from "./exchange.ts"
 import { Refusal } from "./problem.ts"
 import { queryFormOf } from "./query-form.ts"
 import { queryListsOf } from "./query.ts"
-
-type Incoming = Pick<Exchange, "request" | "limits">
 
 /** Reads and checks the arguments of a call. */
 export async function readArguments(exchange: Incoming, method: ApiMethod): Promise<Array<unknown>> {

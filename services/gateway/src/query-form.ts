@@ -34,6 +34,7 @@ function listFormOf({ name, schema, isOptional }: ApiParameter): QueryForm | und
     omitted: isOptional || minItems !== 0 ? undefined : [],
     read(texts, depthMax) {
       const [first = ""] = texts
+      if (texts.length === 1 && first === "" && minItems === 0) return [] // as OpenAPI writes an empty array
       if (texts.length > 1 || !isJsonList(first)) return texts.map((text) => item.read([text], depthMax))
       checkDepth(first, depthMax)
       return parseJson(first)
@@ -43,9 +44,10 @@ function listFormOf({ name, schema, isOptional }: ApiParameter): QueryForm | und
 
 function singleFormOf(parameter: ApiParameter): QueryForm {
   const schema = textSchemaOf(parameter.schema)
+  const takesNull = isNullable(parameter.schema)
   return {
-    schema,
-    omitted: !parameter.isOptional && isNullable(parameter.schema) ? null : undefined,
+    schema: schema && takesNull ? { anyOf: [schema, { type: "null" }] } : schema,
+    omitted: !parameter.isOptional && takesNull ? null : undefined,
     read([text = "", ...others], depthMax) {
       if (others.length > 0) throw repeatedRefusal(parameter.name)
       if (schema?.["type"] !== "string") checkDepth(text, depthMax)

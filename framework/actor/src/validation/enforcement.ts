@@ -9,6 +9,7 @@ import {
   hasEarlierInstanceIndexes,
   hasInstanceIndexesArgument,
   rebuildInstanceFromPlainData,
+  schemaIssuesOf,
 } from "../rehydrate.ts"
 import type { ArgumentValidator } from "./validator.ts"
 import { validatorOf } from "./vendors.ts"
@@ -42,7 +43,7 @@ export function validateArgumentsAtReplica(
       // The client did not send this schema's output, so run the full schema, including transforms.
       const made = rebuildInstanceFromPlainData(schemas[i], args[i])
       if (made === undefined)
-        return `argument ${i + 1} ${i < given ? "does not match its schema" : "is missing"}`
+        return `argument ${i + 1} ${i < given ? mismatchOf(schemas[i], args[i], rules) : "is missing"}`
       args[i] = i < given ? made.value : unshared(made.value)
       continue
     }
@@ -62,6 +63,11 @@ export function schemaWarnings({ members }: ActorDefinition): ReadonlyArray<stri
 }
 
 const PROBLEM_LENGTH_MAX = 1000
+
+function mismatchOf(schema: StandardSchemaV1 | undefined, sent: unknown, rules: ExecutionRules): string {
+  const issues = rules.listsSchemaIssues ? formatSchemaIssues(schemaIssuesOf(schema, sent)) : ""
+  return `does not match its schema${issues && `: ${issues.slice(0, PROBLEM_LENGTH_MAX).toWellFormed()}`}`
+}
 
 function validate(validator: ArgumentValidator, args: Array<unknown>, index: number): string | undefined {
   try {

@@ -22,7 +22,8 @@ export function jsonFromText(parameter: ApiParameter | undefined, text: string):
   if (plain?.tag !== undefined) {
     if (coerces ? TAGGED_TEXTS.get(plain.tag)?.test(text) : !/^\s*\{/.test(text)) return { [plain.tag]: text }
   } else if (plain?.schema["type"] === "string") return text
-  if ((coerces || isAny(schema) || members.some(isString)) && !LIKE_JSON.test(text)) return text
+  if ((isAny(schema) || members.some(isString)) && !LIKE_JSON.test(text)) return text
+  if (coerces && !LIKE_JSON.test(text.trim())) return text
   try {
     return parseJson(text)
   } catch (cause) {

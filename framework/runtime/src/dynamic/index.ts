@@ -18,7 +18,7 @@ export {
   toJson,
   type ToJsonOptions,
 } from "../description/json.ts"
-export { alternativesOf, tagOf } from "../description/schema/forms.ts"
+export { alternativesOf, isCoercing, tagOf } from "../description/schema/forms.ts"
 export { jsonFromText, textSchemaOf } from "../description/text.ts"
 export { argumentsFromJson } from "./arguments.ts"
 export { connectDynamic, type DynamicClient, type DynamicConnectOptions, UnknownTarget } from "./client.ts"

@@ -155,6 +155,7 @@ it.each([
   [z.coerce.bigint(), "9007199254740993", { $bigint: "9007199254740993" }],
   [z.coerce.date(), "2030-01-31", "2030-01-31"],
   [z.coerce.date(), "0", 0],
+  [z.number().catch(0), " 5", 5],
   [z.coerce.number(), "007", "007"],
   [z.preprocess(split, z.array(z.string())), "red,blue", "red,blue"],
 ])("text needs no tag, and reaches a schema that coerces (%#)", (standard, text, json) => {

@@ -195,6 +195,10 @@ describe("a schema", () => {
     })
   })
 
+  it("of a result does not become optional through a fallback", () => {
+    expect(resultSchemaOf(z.number().catch(0))).toEqual({ type: "number" })
+  })
+
   it("of a result admits other fields, because no caller has removed them", () => {
     expect(resultSchemaOf(z.object({}))).toEqual({ type: "object" })
   })

@@ -39,10 +39,10 @@ export function pascalCase(text: string): string {
     .join("")
 }
 
-/** Returns the name, with a number if `taken` has it in any case, and adds the result to `taken`. */
-export function claim(name: string, taken: Set<string>): string {
-  let unique = name
-  for (let count = 2; taken.has(unique.toLowerCase()); count++) unique = `${name}${count}`
+/** Returns the name and suffix, with a number between them if `taken` has them in any case. Adds the result to `taken`. */
+export function claim(name: string, taken: Set<string>, suffix = ""): string {
+  let unique = name + suffix
+  for (let count = 2; taken.has(unique.toLowerCase()); count++) unique = `${name}${count}${suffix}`
   taken.add(unique.toLowerCase())
   return unique
 }

@@ -3,7 +3,7 @@ import type { ApiClass, ApiMethod, ApiParameter, Json, JsonSchema } from "lockst
 import { FORM_TYPE } from "../body.ts"
 import { PAGE_KEYS_MAX } from "../keys.ts"
 import { queryFormOf } from "../query-form.ts"
-import { portableSchemaOf } from "./portable.ts"
+import { portableSchemaOf, withDistinctNull, withoutTuples } from "./portable.ts"
 import { KEY_SCHEMA, problemResponsesOf, referenceTo } from "./components.ts"
 import type { Names } from "./names.ts"
 import { PREFER_PARAMETER, type RunOperations } from "./runs.ts"
@@ -100,7 +100,7 @@ export function eventsOperationOf({ actorClass, names }: Scope): Json {
     tags: [tag],
     summary: `${actorClass.name}: stream the events`,
     description:
-      "Server-sent events, without an end. The first has the type `started`. Each of the others has its cursor as `id`, and `{ key, event }` as `data`. A block may have only an `id`. An event of the type `problem` ends the stream. With `Accept: text/event-stream`, a temporary failure is such an event too.",
+      "Server-sent events, without an end. The first has the type `started`. Each of the others has its cursor as `id`, and `{ key, event }` as `data`, with `traceparent` and `tracestate` if its call had them. A block may have only an `id`. An event of the type `problem` ends the stream. With `Accept: text/event-stream`, a temporary failure is such an event too.",
     parameters: [
       { name: "key", in: "query", description: "Selects one actor.", schema: KEY_SCHEMA },
       {
@@ -149,10 +149,10 @@ const WHOLE_BODIES: Readonly<Record<HttpRequestOptions["body"], Json>> = {
 }
 
 function resultResponsesOf(id: string, { result }: ApiMethod, schemas: Schemas): Record<string, Json> {
-  const { body, mayBeEmpty } = resultFormsOf(schemas.embed(id, result))
+  const { body, mayBeEmpty } = resultFormsOf(schemas.embed(id, withoutTuples(result)))
   const headers = { "Lockstep-Session": referenceTo("headers", "Session") }
   const isModel = body !== undefined && (body["type"] === "object" || "enum" in body)
-  const schema = isModel ? schemas.add(`${id} result`, body) : body
+  const schema = isModel ? schemas.add(`${id} result`, body) : body && withDistinctNull(body)
   return {
     ...(schema && {
       200: { description: "The result.", headers, content: { "application/json": { schema } } },
@@ -203,7 +203,7 @@ function queryParameterOf(parameter: ApiParameter, embedded: JsonSchema, style: 
     ...(description !== "" && { description }),
   }
   if (schema !== undefined) return { ...common, schema: portableSchemaOf(schema) }
-  const text = { type: "string", contentMediaType: "application/json" }
+  const text = { type: "string", contentMediaType: "application/json", "x-go-type": "string" } // or Go takes it for bytes
   if (Object.keys(parameter.schema).every((keyword) => keyword === "description"))
     return { ...common, schema: { ...text, description: "JSON, or else plain text." } }
   return style === "string"

@@ -3,6 +3,7 @@ import type { Json, JsonSchema } from "lockstep/dynamic"
 import { WAIT_SECONDS_MAX } from "../runs.ts"
 import { problemResponsesOf, referenceTo } from "./components.ts"
 import type { Names } from "./names.ts"
+import { withoutTuples } from "./portable.ts"
 import { isUnconstrained, resultFormsOf, type Schemas } from "./schemas.ts"
 
 /** The parts of a document that describe runs. A project without workflows has none. */
@@ -26,7 +27,7 @@ export class RunOperations {
   /** Returns the responses of the operation that starts a workflow, and records the schema of its result. */
   startResponsesOf(operationId: string, result: JsonSchema): Record<string, Json> {
     const schemas = this.#schemas
-    const { body } = resultFormsOf(schemas.embed(operationId, result))
+    const { body } = resultFormsOf(schemas.embed(operationId, withoutTuples(result)))
     const isKnown = body !== undefined && (!isUnconstrained(body) || "$ref" in body)
     const named = isKnown ? schemas.add(`${operationId} result`, body) : {}
     if (body !== undefined) this.#results.push(named)

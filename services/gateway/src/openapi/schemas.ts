@@ -1,7 +1,7 @@
 import type { Json, JsonSchema } from "lockstep/dynamic"
 import { isSchema } from "../query-form.ts"
 import { claim, pascalCase } from "./names.ts"
-import { portableSchemaOf } from "./portable.ts"
+import { portableDefinitionOf, portableSchemaOf } from "./portable.ts"
 
 /** The named schemas of a document. Code generators name their types after them. */
 export class Schemas {
@@ -24,16 +24,30 @@ export class Schemas {
   embed(owner: string, described: JsonSchema): JsonSchema {
     const { $defs, ...schema } = portableSchemaOf(described)
     if (!isSchema($defs)) return schema
+    // Generators number the members of a union, so a name that ends in a number could collide with one.
     const names = new Map(
-      Object.keys($defs).map((name) => [name, claim(pascalCase(`${owner} ${name}`), this.#taken)]),
+      Object.keys($defs).map((name) => [name, claim(pascalCase(owner), this.#taken, "Node")]),
     )
-    const relink = (json: Json): Json =>
+    const relink = (json: JsonSchema): JsonSchema =>
       JSON.parse(JSON.stringify(json), (key, value: unknown) => {
         const name = key === "$ref" && typeof value === "string" && names.get(definitionNameOf(value))
         return typeof name === "string" ? `#/components/schemas/${name}` : value
       })
-    for (const [name, unique] of names) this.all[unique] = relink($defs[name] ?? {})
-    return relink(schema) as JsonSchema // an object stays one
+    for (const [name, unique] of names) {
+      const definition = portableDefinitionOf(isSchema($defs[name]) ? $defs[name] : {}, name)
+      this.all[unique] = this.#withNamedObjects(unique, relink(definition))
+    }
+    return relink(schema)
+  }
+
+  /** Names the objects of a union, because some generators follow a recursion only through a named object. */
+  #withNamedObjects(owner: string, schema: JsonSchema): JsonSchema {
+    const { anyOf } = schema
+    if (!Array.isArray(anyOf)) return schema
+    const members = anyOf
+      .filter(isSchema)
+      .map((one) => (one["type"] === "object" ? this.add(`${owner} object`, one) : one))
+    return { ...schema, anyOf: members }
   }
 }
 

@@ -20,7 +20,7 @@ export interface ArgumentSchema {
  * caller sends the input, and asks the replicas to run the schema if they could not check the value otherwise.
  */
 export function argumentSchemaOf(standard: StandardSchema): ArgumentSchema {
-  const walk = new SchemaWalk("closed")
+  const walk = new SchemaWalk("argument")
   const schema = convert(standard, walk)
   // Replicas cannot wait for a transform, and the method must not receive a value that has missed it.
   if (walk.hasTransform && walk.isAsynchronous)
@@ -35,7 +35,7 @@ export function argumentSchemaOf(standard: StandardSchema): ArgumentSchema {
 
 /** Describes the input of a `returns` schema, which is the result as replicas send it. */
 export function resultSchemaOf(standard: StandardSchema): JsonSchema {
-  const walk = new SchemaWalk("open")
+  const walk = new SchemaWalk("result")
   return walk.finish(convert(standard, walk))
 }
 

@@ -50,7 +50,7 @@ export function fromEffect(node: EffectNode, walk: SchemaWalk): JsonSchema {
       // A middleware, such as `catchDecoding`, can recover from any failure.
       const recovers = node.encoding?.some(({ transformation }) => transformation?._tag === "Middleware")
       return forms.described(
-        recovers === true ? forms.coercing(forms.optional(input)) : input,
+        recovers === true ? walk.withFallback(input) : input,
         node.annotations?.description,
       )
     }

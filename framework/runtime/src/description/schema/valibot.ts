@@ -25,7 +25,7 @@ export function fromValibot(node: ValibotNode, walk: SchemaWalk): JsonSchema {
   return walk.visit(node, () => {
     if (node.async === true) walk.isAsynchronous = true
     const schema = pipeOf(node, walk) ?? containerOf(node, walk) ?? wrapperOf(node, walk) ?? leafOf(node)
-    return node.fallback === undefined ? schema : forms.coercing(forms.optional(schema))
+    return node.fallback === undefined ? schema : walk.withFallback(schema)
   })
 }
 

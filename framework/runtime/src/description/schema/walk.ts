@@ -1,5 +1,5 @@
 import type { JsonSchema } from "../api.ts"
-import { ANY } from "./forms.ts"
+import { ANY, coercing, optional } from "./forms.ts"
 
 /** The state of the conversion of one schema to a JSON Schema. The conversion describes the schema's input. */
 export class SchemaWalk {
@@ -10,14 +10,16 @@ export class SchemaWalk {
   isAsynchronous = false
   /** The default for an object's undeclared fields. */
   others: "closed" | "open"
+  readonly #subject: "argument" | "result"
   readonly #definitions: Record<string, JsonSchema> = {}
   /** The nodes under conversion, each with its name in `$defs` once it has turned out to be recursive. */
   readonly #open = new Map<object, string | undefined>()
   #nodes = 0
   #names = 0
 
-  constructor(others: SchemaWalk["others"]) {
-    this.others = others
+  constructor(subject: "argument" | "result") {
+    this.#subject = subject
+    this.others = subject === "argument" ? "closed" : "open"
   }
 
   /** Converts one node. A node within itself becomes a reference, and an endless schema is cut off. */
@@ -47,6 +49,11 @@ export class SchemaWalk {
     const allOf = convert()
     this.others = others
     return { allOf }
+  }
+
+  /** Describes a part that replaces a missing or invalid value. A method's result has its declared type anyway. */
+  withFallback(schema: JsonSchema): JsonSchema {
+    return this.#subject === "argument" ? coercing(optional(schema)) : schema
   }
 
   /** Records a transform. `run` is its function, if the library shows it. */

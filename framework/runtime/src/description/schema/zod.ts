@@ -133,7 +133,7 @@ function wrapperOf(schema: ZodSchema, walk: SchemaWalk): JsonSchema | undefined 
     case "readonly":
       return of(def.innerType)
     case "catch":
-      return forms.coercing(forms.optional(of(def.innerType)))
+      return walk.withFallback(of(def.innerType))
     case "lazy":
       return of(innerType)
     case "pipe": {
@@ -142,7 +142,7 @@ function wrapperOf(schema: ZodSchema, walk: SchemaWalk): JsonSchema | undefined 
       if (!forms.isAny(input)) return input
       const hasDefault =
         !walk.isAsynchronous && rebuildInstanceFromPlainData(schema as never, undefined) !== undefined // it is a Standard Schema
-      return forms.coercing(hasDefault ? forms.optional(output) : output)
+      return hasDefault ? walk.withFallback(output) : forms.coercing(output)
     }
     case "transform":
     case "success":
