@@ -568,7 +568,7 @@ export class Executor {
     }
     lap?.(type, member, outcomes.last)
     observation?.end(outcomes.last)
-    outcomes.downgradeLast()
+    if (running.command.message === undefined) outcomes.downgradeLast()
   }
 
   /** Records that a command's changes are kept. If it has deleted its actor, a new instance takes the place. */

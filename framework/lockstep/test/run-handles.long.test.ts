@@ -64,17 +64,28 @@ class Shop {
   *sell(context: WorkflowContext): Steps<string> {
     return yield* context.actor(DeclaredOrder, context.key).ship("child")
   }
+
+  @Workflow()
+  *fail(name: string, context: WorkflowContext): Steps<void> {
+    yield* context.actor(Till, context.key).raise(name)
+  }
 }
 
 @Replicated({
   name: "test/Till",
   version: 1,
   group: "tills",
+  messaging: true,
   mode: primaryBackup({ replication: "synchronous" }),
 })
 class Till {
   @Command()
   open(): void {}
+
+  @Command()
+  raise(name: string): void {
+    throw name === "CardError" ? new ActorError(name, null) : Object.assign(new Error("gone"), { name })
+  }
 }
 
 const actors = [Order, Shop, Till]
@@ -108,6 +119,14 @@ describe("with replicas", () => {
       await client.actor(Order, key).pay(3)
       expect(await results).toEqual(["tea for 3", " tea for 3 ", " tea for 3 "]) // only the class has `returns`
     }
+  })
+
+  it.each([
+    { code: "NoSuchKey", isException: true },
+    { code: "CardError", isException: false },
+  ])("a primary's $code keeps its kind in the run of another group", async (error) => {
+    const run = await client.actor(Shop, "failing").fail(error.code)
+    await expect(run.result()).rejects.toMatchObject(error)
   })
 
   it("waiting for a result makes no calls", async () => {
