@@ -14,9 +14,10 @@ import {
   sliceOf,
 } from "@lockstep/core"
 import { type Decision, stateMachine } from "@lockstep/replication"
-import { context, type Context, trace, TraceFlags } from "@opentelemetry/api"
+import { context, type Context, createTraceState, trace, TraceFlags } from "@opentelemetry/api"
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest"
 import { CallTracer } from "../../src/telemetry/traces/call-tracer.ts"
+import { DEV_SERVER_NAME } from "../../src/telemetry/traces/dev-server.ts"
 import {
   decodeRetroactiveTraceRequest,
   encodeRetroactiveTraceReply,
@@ -71,7 +72,7 @@ const undecided = {
   testimonies: [{ replica: r0, seq: 7, digest: digest("wrong"), outcome: undefined }],
 }
 
-function partitionClient({ compactTraces = false, target = callee } = {}) {
+function partitionClient({ compactTraces = false, target = callee, server = "n0" } = {}) {
   const notices: Array<NonNullable<ReturnType<typeof decodeRetroactiveTraceRequest>>> = []
   const calls = new CallTracer({
     mode,
@@ -82,6 +83,7 @@ function partitionClient({ compactTraces = false, target = callee } = {}) {
     baggage: [],
     traceKeys: true,
     compactTraces,
+    connection: { server },
     notify: (bytes) => {
       const notice = decodeRetroactiveTraceRequest(bytes)
       if (notice === undefined) throw new Error("a notice that nobody understands")
@@ -179,6 +181,19 @@ describe("an unsampled call", () => {
     const { traceId, spanId } = send?.spanContext() ?? {}
     const noticed = { index: 0, type: "test/Box", member: "put", trace: `00-${traceId}-${spanId}-01` }
     expect(notices).toEqual([{ client: "c0", seq: 7, calls: [noticed] }])
+  })
+
+  it("is sampled under `lockstep dev`, and keeps its trace and tracestate", () => {
+    const above = {
+      traceId: "a".repeat(32),
+      spanId: id(1),
+      traceFlags: 0,
+      traceState: createTraceState("a=b-00"),
+    }
+    using _ = vi.spyOn(context, "active").mockReturnValue(trace.setSpanContext(ROOT, above))
+    const target = { ...callee, definition: { ...definition, messaging: true } }
+    const [made] = partitionClient({ target, server: DEV_SERVER_NAME }).begin()
+    expect(made?.trace).toBe(`00-${above.traceId}-${id(1)}-01\na=b-00`)
   })
 
   it("joins the trace in which it was made", () => {

@@ -160,7 +160,8 @@ export class CallTracer {
       if (made.span !== undefined || made.callee.member.name === KEYS_METHOD.name) continue
       const traceparent = newDevTraceparent()
       if (traceparent === undefined) return
-      made.span = new PropagatedTrace(traceparent)
+      // A call that may lead to others stays in its caller's trace, with the tracestate and the baggage.
+      made.span = new PropagatedTrace(made.unsampledTrace?.replace(/-\w\w$/m, "-01") ?? traceparent)
     }
   }
 
