@@ -54,6 +54,16 @@ describe("a call's trace context", () => {
     expect(sent("", "")).toBe(TRACEPARENT)
   })
 
+  it("shortens a long tracestate by its large entries, and then from its end", () => {
+    const small = Array.from("abcdef", (key) => `${key}=${"1".repeat(100)}`)
+    const traceState = Object.assign(createTraceState(), {
+      serialize: () => [`z=${"1".repeat(127)}`, ...small].join(","),
+    })
+    expect(encodeTraceContext(trace.wrapSpanContext({ ...SPAN, traceState }))).toBe(
+      `${TRACEPARENT}\n${small.slice(0, 4).join(",")}`,
+    )
+  })
+
   it("round-trips tracestate verbatim, and baggage entry by entry", () => {
     const members = fc.array(
       fc.tuple(
