@@ -568,7 +568,7 @@ export class Executor {
     }
     lap?.(type, member, outcomes.last)
     observation?.end(outcomes.last)
-    if (running.command.message === undefined) outcomes.downgradeLast()
+    if (running.job.execution.commands[running.index]?.message === undefined) outcomes.downgradeLast()
   }
 
   /** Records that a command's changes are kept. If it has deleted its actor, a new instance takes the place. */
