@@ -81,10 +81,17 @@ describe.skipIf(
   })
 })
 
-it.skipIf(
+describe.skipIf(
   !IS_THOROUGH, // too slow for CI
-)("Schemathesis finds no failure (thorough)", { timeout: THOROUGH_TIMEOUT_MS }, async () => {
-  expect(await runSchemathesis(folder, url)).toMatch(/\d+ generated, \d+ passed/)
+)("Schemathesis (thorough)", { timeout: THOROUGH_TIMEOUT_MS }, () => {
+  // One run of all operations could exceed the time that a test may take. Each half needs the workflow, for its links.
+  it.each(["[a-p]", "(?!take)[q-z]"])(
+    "finds no failure in one half of the operations (%#)",
+    async (others) => {
+      const report = await runSchemathesis(folder, url, "--exclude-path-regex", `key./${others}`)
+      expect(report).toMatch(/\d+ generated, \d+ passed/)
+    },
+  )
 })
 
 interface Case {

@@ -29,9 +29,21 @@ export async function runTool(
 }
 
 /** Runs all of Schemathesis's checks against a gateway, and returns its report. */
-export function runSchemathesis(folder: string, gateway: string): Promise<string> {
+export function runSchemathesis(
+  folder: string,
+  gateway: string,
+  ...flags: ReadonlyArray<string>
+): Promise<string> {
   // An event stream has no end. Without this setting, each one is read until the request times out.
   writeFileSync(join(folder, "schemathesis.toml"), "max-stream-events = 1\n")
   const examples = process.env["SCHEMATHESIS_EXAMPLES"] ?? (IS_THOROUGH ? "200" : "3")
-  return runTool(folder, "schemathesis", "run", `${gateway}/openapi.json`, "--max-examples", examples)
+  return runTool(
+    folder,
+    "schemathesis",
+    "run",
+    `${gateway}/openapi.json`,
+    "--max-examples",
+    examples,
+    ...flags,
+  )
 }
