@@ -1,13 +1,13 @@
 import { printable, printableLines } from "@lockstep/core"
 import { type StatusTable, cellTextOf } from "@lockstep/operator/readers"
-import type { Json } from "@lockstep/runtime/dynamic"
+import { type Json, stringifyJson } from "@lockstep/runtime/dynamic"
 import { print } from "./subcommand.ts"
 
 export { printable, printableLines }
 
 /** Returns JSON text that is safe to print. The escapes do not change its value. */
 export function printableJson(json: Json | object, indent?: number): string {
-  return printableLines(JSON.stringify(json, undefined, indent))
+  return printableLines(stringifyJson(json, indent))
 }
 
 /** Prints lines that may contain users' text. Characters that a terminal would obey become escape sequences. */

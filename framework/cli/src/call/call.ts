@@ -13,7 +13,6 @@ import {
   type Json,
   jsonFromText,
   parseJson,
-  stringifyJson,
   tagOf,
   toJson,
 } from "@lockstep/runtime/dynamic"
@@ -75,7 +74,7 @@ function printResult(
   { result, ...others }: CallResult & { readonly run?: string },
   { json }: CallFlags,
 ): void {
-  if (json) print(printableLines(stringifyJson({ result: toJson(result), ...others })))
+  if (json) print(printableJson({ result: toJson(result), ...others }))
   else if (result === undefined) printStderr("Done. The method returned nothing.")
   else print(textOf(result))
 }

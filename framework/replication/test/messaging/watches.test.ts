@@ -81,9 +81,20 @@ describe.each([{ old: [] }, { old: [0] }, { old: [0, 1, 2] }])(
         client.run()
         subscriber.advance((cursor) => cursors.push(cursor))
       }
+      rig.emit([["other", "last"]])
+      client.run(2500)
+      // The event itself is still on its way when the voters name the cursor's position.
+      const tamper = (change: EventReplica["tamper"]) =>
+        [0, 1].map((index) => (rig.replica(index).tamper = change))
+      tamper((reply) =>
+        reply._tag === "Answers"
+          ? { ...reply, quiet: 0, answers: reply.answers.filter(([, { _tag }]) => _tag !== "Events") }
+          : { ...reply, batches: [] },
+      )
       rig.emit(of(1))
       subscriber.advance((cursor) => cursors.push(cursor))
       client.run()
+      tamper((reply) => reply)
       expect(new Set(cursors).size).toBe(cursors.length)
       const resumed = client.subscribe("a", cursors.at(-1))
       expect([resumed.events, resumed.subscriber.error]).toEqual([[1], undefined])
