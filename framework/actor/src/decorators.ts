@@ -326,15 +326,18 @@ type SignatureProblem<
   Returns,
 > = number extends Taken["length"]
   ? "a command or query cannot have rest parameters: take an array instead"
-  : Args extends ReadonlyArray<StandardSchemaV1>
-    ? Outputs<Args> extends ParametersWithoutContext<Taken>
-      ? Filled<ParametersWithoutContext<Taken>> extends Inputs<Args>
-        ? ResultProblem<Result, Returns>
+  : Given<Args> extends infer Schemas extends ReadonlyArray<StandardSchemaV1>
+    ? Outputs<Schemas> extends ParametersWithoutContext<Taken>
+      ? Filled<ParametersWithoutContext<Taken>> extends Inputs<Schemas>
+        ? ResultProblem<Result, Given<Returns>>
         : "the schemas in `args` do not accept the method's parameter types, or a schema transforms its input"
       : "the output of the schemas in `args` does not match the method's parameter types"
     : ParametersWithoutContext<Taken> extends Required<ParametersWithoutContext<Taken>>
-      ? ResultProblem<Result, Returns>
+      ? ResultProblem<Result, Given<Returns>>
       : "a method with optional parameters needs schemas in `args`"
+
+/** Without `strictNullChecks`, `undefined` would pass for a schema. */
+type Given<Option> = Option extends undefined ? "absent" : Option
 
 type ResultProblem<Result, Returns> = Returns extends StandardSchemaV1
   ? Awaited<Result> extends Readable<StandardSchemaV1.InferInput<Returns>>

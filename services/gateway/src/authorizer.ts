@@ -9,13 +9,12 @@ import { Users } from "./users.ts"
 
 const AUTHORIZE_TIMEOUT_MS = 10_000
 
-/** Chooses the caller of a request that has no token: by `webhooks`, and otherwise by `authorize`. */
+/** Chooses the caller of a request that has no token: by `webhooks` or by `authorize`. */
 export class Authorizer {
   readonly #callers: ReadonlyArray<Caller>
   readonly #authorize: GatewayOptions["authorize"]
   readonly #webhooks: ReadonlyMap<string, Caller>
   readonly #users: Users
-  readonly #reauthorizeMs: number
 
   /** Throws TypeError for invalid options. */
   constructor(options: GatewayOptions, callers: ReadonlyArray<Caller>, limits: GatewayLimits) {
@@ -26,10 +25,13 @@ export class Authorizer {
       )
     if (authorize !== undefined && typeof authorize !== "function")
       throw new TypeError("authorize must be a function.")
+    if (authorize !== undefined && Object.keys(webhooks).length > 0)
+      throw new TypeError(
+        "webhooks would let requests past authorize. Remove it, and let authorize return a caller for those methods.",
+      )
     this.#callers = callers
     this.#authorize = authorize
     this.#users = new Users(limits.userRequestsPerSecond)
-    this.#reauthorizeMs = limits.reauthorizeMs
     this.#webhooks = new Map(
       Object.entries(webhooks).map(([method, name]) => {
         if (!/.\../.test(method))
@@ -62,7 +64,7 @@ export class Authorizer {
     if (answer.refuse === 401) throw new Refusal("Unauthorized", answer.detail ?? "Sign in first.")
     if (answer.refuse !== undefined)
       throw new Refusal("Forbidden", answer.detail ?? "You may not make this request. Nothing was executed.")
-    const grant = { caller: this.#callerOf(answer.caller, "authorize"), streamMsMax: this.#reauthorizeMs }
+    const grant = { caller: this.#callerOf(answer.caller, "authorize"), isPublic: true }
     if (answer.user !== undefined) return { ...grant, user: this.#users.admit(answer.user, grant.caller) }
     grant.caller.admit()
     return grant
@@ -81,7 +83,7 @@ export class Authorizer {
 async function admitWebhook(caller: Caller, { class: type, method }: TargetOf<"call">): Promise<Grant> {
   caller.admit()
   const client = await caller.connect()
-  if ((await client.methodOf(type, method)).request !== undefined) return { caller }
+  if ((await client.methodOf(type, method)).request !== undefined) return { caller, isPublic: true }
   throw new TypeError(
     `${type}.${method} is listed in webhooks, but cannot check a signature. Give it args: [HttpRequest.schema(…)], or remove it from webhooks.`,
   )
@@ -89,12 +91,12 @@ async function admitWebhook(caller: Caller, { class: type, method }: TargetOf<"c
 
 /** Anything but a well-formed answer refuses the request. */
 function checkAnswer(answer: Authorization): Authorization {
-  const { refuse, caller, user = "", detail = "" } = Object(answer)
+  const { refuse, caller, user = "", detail = "", ...unknown } = Object(answer)
   const isValid =
     refuse === undefined
       ? typeof caller === "string" && typeof user === "string"
       : (refuse === 401 || refuse === 403) && typeof detail === "string"
-  if (isValid) return answer
+  if (isValid && Object.keys(unknown).length === 0) return answer
   throw new TypeError(
     `authorize must return { caller, user? } with strings, or { refuse: 401 | 403 }; got ${inspect(answer, { depth: 0 })}.`,
   )

@@ -21,6 +21,16 @@ export async function readWholeBody(
   const bytes = await readBytes(request, limits.bodyBytesMax)
   if (kind === "form" && type !== null && type.split(";")[0]?.trim().toLowerCase() !== FORM_TYPE)
     throw new Refusal("UnsupportedBody", `The body must be ${FORM_TYPE}, not ${quote(type)}.`)
+  const charset = kind === "form" ? charsetOf(type) : undefined
+  if (
+    charset !== undefined &&
+    !/^(?:utf-?8|us-ascii)$/i.test(charset) &&
+    /%[89a-f]|[^\p{ASCII}]/iu.test(Buffer.from(bytes).toString())
+  )
+    throw new Refusal(
+      "UnsupportedBody",
+      `The form must be in UTF-8, not ${quote(charset)}. Otherwise, the method must take bytes.`,
+    )
   if (kind !== "json") return bytes
   checkJsonType(type ?? "")
   let text: string
@@ -39,6 +49,10 @@ async function readBytes(request: Request, bytesMax: number): Promise<Uint8Array
   const { headers } = request
   const length = headers.get("content-length")
   if (Number(length) > bytesMax) throw tooLarge(bytesMax)
+  if (request.bodyUsed)
+    throw new TypeError(
+      "The request's body has been read already. Mount the gateway before any body parser, and use target.args() in authorize.",
+    )
   let bytes: Uint8Array
   try {
     // An HTTP server enforces a declared length, and reads such a body much faster without a stream.

@@ -1,6 +1,13 @@
 import { hash } from "node:crypto"
 import { LockstepError } from "lockstep"
-import { type CallOptions, type DynamicClient, InvalidSession, stringifyJson, toJson } from "lockstep/dynamic"
+import {
+  type ApiMethod,
+  type CallOptions,
+  type DynamicClient,
+  InvalidSession,
+  stringifyJson,
+  toJson,
+} from "lockstep/dynamic"
 import { callOptionsOf } from "./call-headers.ts"
 import { type Exchange, jsonResponse } from "./exchange.ts"
 import type { TargetOf } from "./options.ts"
@@ -21,7 +28,7 @@ export async function answerCall(
   if (isCommand)
     checkMethod(request, "POST", method.workflow ? "The method is a workflow. " : "The method is a command. ")
   else checkMethod(request, "GET, POST")
-  const options = withUserKey(callOptionsOf(request.headers, method), exchange)
+  const options = optionsOf(exchange, method)
   const args = await target.args()
   caller.beginCall()
   try {
@@ -41,12 +48,16 @@ export async function answerCall(
   }
 }
 
-/** The replicas know only the caller. With the same idempotency key, one user would get another's result. */
-function withUserKey(options: CallOptions, { user }: Exchange): CallOptions {
+/** The replicas know only the caller, so they cannot keep the idempotency keys of its public requests apart. */
+function optionsOf({ request, user, isPublic }: Exchange, method: ApiMethod): CallOptions {
+  const options = callOptionsOf(request.headers, method)
   const { idempotencyKey } = options
-  if (user === undefined || idempotencyKey === undefined) return options
-  return {
-    ...options,
-    idempotencyKey: hash("sha256", JSON.stringify([user.name, idempotencyKey]), "base64url"),
-  }
+  if (!isPublic || idempotencyKey === undefined) return options
+  if (user !== undefined)
+    return {
+      ...options,
+      idempotencyKey: hash("sha256", JSON.stringify([user.name, idempotencyKey]), "base64url"),
+    }
+  // A forged webhook could use up the sender's key, and a repetition with a new signature would conflict with it.
+  return method.request === undefined ? options : { ...options, idempotencyKey: undefined }
 }

@@ -20,7 +20,7 @@ export async function answerEvents(
   client: DynamicClient,
   target: TargetOf<"events">,
 ): Promise<Response> {
-  const { request, caller, limits, streamMsMax } = exchange
+  const { request, caller, limits, isPublic } = exchange
   const { name: type, messaging } = await client.classOf(target.class)
   if (!messaging) throw new Refusal("NotFound", `${type} has no events, because it lacks messaging: true.`)
   exchange.target = type
@@ -34,7 +34,7 @@ export async function answerEvents(
       start: await subscription.started,
       ending,
       heartbeatMs: limits.heartbeatMs,
-      streamMsMax,
+      streamMsMax: isPublic ? limits.reauthorizeMs : undefined,
     }
     if (request.method === "HEAD") ending.abort()
     return new Response(streamOf(subscription, options), { headers: HEADERS })

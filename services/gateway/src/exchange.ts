@@ -12,8 +12,8 @@ export interface Incoming {
 export interface Grant {
   readonly caller: Caller
   readonly user?: User | undefined
-  /** The time after which an event stream must end, so that its request is authorized again. */
-  readonly streamMsMax?: number | undefined
+  /** Whether the request is from a user or a webhook, who are trusted less than the holder of a token. */
+  readonly isPublic: boolean
 }
 
 /** An admitted request. A route updates the last three fields, which describe a failure. */

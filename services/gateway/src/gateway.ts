@@ -10,7 +10,13 @@ import { type FailureListener, failureListenerOf } from "./failure-log.ts"
 import { answerKeys } from "./keys.ts"
 import { resolveLimits } from "./limits.ts"
 import { DocumentCache, jsonParametersOf } from "./openapi/document.ts"
-import type { Gateway, GatewayLimits, GatewayOptions, GatewayTarget } from "./options.ts"
+import {
+  type Gateway,
+  type GatewayLimits,
+  type GatewayOptions,
+  type GatewayTarget,
+  warnOfUnknownOptions,
+} from "./options.ts"
 import { Origins } from "./origins.ts"
 import { checkMethod, problemOf, problemResponse, quote, Refusal } from "./problem.ts"
 import { Readiness } from "./readiness.ts"
@@ -41,6 +47,7 @@ import { normalizeBasePath, pathOf, publicBasePathOf } from "./url.ts"
  * ```
  */
 export function createGateway(options: GatewayOptions): Gateway {
+  warnOfUnknownOptions(options)
   const [limits, basePath] = [resolveLimits(options), normalizeBasePath(options.basePath)]
   const access = accessOf(options, limits)
   const onError = failureListenerOf(options)
@@ -108,7 +115,8 @@ async function handle(
     caller?.admit()
     const reader = caller?.client ?? (await (caller?.connect() ?? authorizer.clientFor(request)))
     const target = await parse({ request, limits }, path, reader)
-    const grant: Grant = caller === undefined ? await authorizer.admit(request, target) : { caller }
+    const grant: Grant =
+      caller === undefined ? await authorizer.admit(request, target) : { caller, isPublic: false }
     caller = grant.caller
     exchange = { request, basePath, limits, target: undefined, worstEffect: "no", session: "", ...grant }
     return await answer(shared, exchange, caller.client ?? (await caller.connect()), target)

@@ -21,7 +21,8 @@ export interface GatewayOptions {
   readonly origins?: ReadonlyArray<string>
   /**
    * The methods that anyone may call without a token, each with the caller that it is called as, such as
-   * `{ "Billing.receive": "stripe" }`. Each method must take an `HttpRequest`, and check its signature.
+   * `{ "Billing.receive": "stripe" }`. Each method must take an `HttpRequest`, and check its signature. A gateway
+   * with `authorize` allows such methods there instead.
    */
   readonly webhooks?: Readonly<Record<string, string>>
   /** The path under which the handler is mounted, such as `"/api"`. Default: the root. */
@@ -158,4 +159,23 @@ export interface GatewayServer extends AsyncDisposable {
   readonly port: number
   /** Stops listening, answers the calls in progress, and disconnects. */
   close(): Promise<void>
+}
+
+const OPTIONS = "connect callers authorize origins webhooks basePath limits onError host port tls behindProxy"
+
+/** Only warns, because earlier versions accepted any option. */
+export function warnOfUnknownOptions(options: GatewayOptions): void {
+  warnOfUnknownNames(options, OPTIONS)
+  if (Array.isArray(options.callers))
+    for (const caller of options.callers)
+      warnOfUnknownNames(caller, "name tokenHashes connect requestsPerSecond")
+}
+
+function warnOfUnknownNames(given: object, names: string): void {
+  const known = names.split(" ")
+  for (const name of Object.keys(given).filter((one) => !known.includes(one)))
+    process.emitWarning(
+      `The gateway ignores the option ${name}. Choose from: ${known.join(", ")}.`,
+      "LockstepWarning",
+    )
 }

@@ -30,7 +30,10 @@ export async function answerRun(
     const run = client.run(id)
     if (isCancel) exchange.worstEffect = "unknown"
     const status = await (isCancel ? run.cancel() : statusAfterWait(exchange, run))
-    return jsonResponse(stringifyJson(toJson(status)))
+    // The reason may quote an exception, or the arguments of a step.
+    const hidden = exchange.isPublic &&
+      status.mismatch !== undefined && { mismatch: "an operator must resume the run" }
+    return jsonResponse(stringifyJson(toJson({ ...status, ...hidden })))
   } catch (cause) {
     throw isUnknownRun(cause) ? unknownRunRefusal(id) : cause
   } finally {

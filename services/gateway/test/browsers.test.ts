@@ -1,5 +1,14 @@
+import {
+  Command,
+  HttpRequest,
+  Replicated,
+  stateMachine,
+  type Steps,
+  Workflow,
+  type WorkflowContext,
+} from "lockstep"
 import { develop, type Development } from "lockstep/develop"
-import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
 import {
   createGateway,
   createToken,
@@ -10,12 +19,28 @@ import {
 import { Account } from "./actors.ts"
 import { eventsOf, problemOf, resultOf } from "./http.ts"
 
+const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
+
+@Replicated({ name: "Hook", version: 1, mode, messaging: true, onError: "rollback" })
+class Hook {
+  @Command({ args: [HttpRequest.schema({ body: "form" })] })
+  receive(request: HttpRequest): string | null {
+    return request.form().get("a")
+  }
+
+  @Workflow({ onFailure: "suspend" })
+  *crash(context: WorkflowContext): Steps<void> {
+    yield* context.until(() => true)
+    throw new Error("a secret")
+  }
+}
+
 const [ACCOUNTS, EVENTS, PAGE] = ["/actors/bank/Account", "/events/bank/Account", "https://shop.example"]
 const token = createToken()
 let development: Development
 
 beforeAll(async () => {
-  development = await develop([Account], { onEvent: () => undefined })
+  development = await develop([Account, Hook], { onEvent: () => undefined })
 })
 
 afterAll(() => development.close())
@@ -92,11 +117,18 @@ describe("authorize", () => {
   })
 
   it("refuses the request if it has a bug, and tells only the operator", async () => {
-    const answers = [undefined, true, "web", { caller: "nobody" }, { caller: "web", refuse: true }]
+    const answers = [
+      undefined,
+      true,
+      "web",
+      { caller: "nobody" },
+      { caller: "web", refuse: true },
+      { caller: "web", userId: "a" },
+    ]
     await using gateway = mount({
       authorize: () => (answers.length > 0 ? (answers.pop() as never) : Promise.reject(new Error("secret"))),
     })
-    for (let left = 6; left > 0; left--)
+    for (let left = 7; left > 0; left--)
       expect(await problemOf(gateway.as("", `POST ${ACCOUNTS}/bug/deposit [1]`))).toMatchObject({
         status: 500,
         tookEffect: "no",
@@ -118,10 +150,41 @@ describe("authorize", () => {
     expect(await resultOf(deposit("bob"))).toBe(2)
   })
 
+  it("cannot be bypassed by webhooks", () => {
+    expect(() => mount({ webhooks: { "Hook.receive": "web" } })).toThrow("past authorize")
+  })
+
+  it("is named if it has read the body, as is a misspelt option", async () => {
+    using warn = vi.spyOn(process, "emitWarning").mockReturnValue()
+    const authorize = (request: Request) => request.text().then(() => ({ caller: "web" }))
+    await using gateway = mount({ authorize, origin: [PAGE] } as object)
+    expect((await gateway.as("", `POST ${ACCOUNTS}/a/deposit [1]`)).status).toBe(500)
+    expect([warn.mock.calls, gateway.failures].join()).toMatch(/ignores the option origin\..*target\.args/)
+  })
+
+  it("keeps an exception's message from users", async () => {
+    await using gateway = mount()
+    const run = (await gateway.as("ada", "POST /actors/Hook/ada/crash")).headers.get("location")
+    const textFor = async (headers: object) => (await gateway.as("ada", `GET ${run}`, headers)).text()
+    expect(await textFor({ authorization: `Bearer ${token}` })).toContain("secret")
+    expect(await textFor({})).toMatch(/^(?!.*secret).*suspended/)
+  })
+
   it("is asked again about a stream, which ends for that purpose", async () => {
     await using gateway = mount({ limits: { reauthorizeMs: 20 } })
     expect(await (await gateway.as("ada", `GET ${EVENTS}?key=ada`)).text()).toContain("event: started")
   })
+})
+
+it("a webhook ignores its sender's idempotency key, and refuses a form that it would garble", async () => {
+  await using gateway = mount({ authorize: undefined as never, webhooks: { "Hook.receive": "web" } })
+  const headers = {
+    "idempotency-key": "k",
+    "content-type": "application/x-www-form-urlencoded; charset=latin1",
+  }
+  const send = (text: string) => gateway.as("", `POST /actors/Hook/h/receive a=${text}`, headers)
+  for (const text of ["1", "2"]) expect(await resultOf(send(text))).toBe(text)
+  expect((await send("%E9")).status).toBe(415)
 })
 
 describe("a web page", () => {

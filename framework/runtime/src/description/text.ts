@@ -18,6 +18,9 @@ export function jsonFromText(parameter: ApiParameter | undefined, text: string):
   const schema = parameter?.schema ?? {}
   const [members, plain] = [alternativesOf(schema) ?? [schema], plainFormOf(schema)]
   if (text === "null" && members.some(isNull)) return null
+  // A query string turns the plus sign of a time zone into a space.
+  if (plain?.tag === "$date" && /^[\d-]+T[\d:.]+ \d\d:\d\d$/.test(text))
+    return { $date: text.replace(" ", "+") }
   const coerces = [schema, ...members].some(isCoercing)
   if (plain?.tag !== undefined) {
     if (coerces ? TAGGED_TEXTS.get(plain.tag)?.test(text) : !/^\s*\{/.test(text)) return { [plain.tag]: text }
