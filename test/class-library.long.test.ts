@@ -49,3 +49,13 @@ it.each([
   expect(run(process.execPath, compiler, "--version").said).toContain(`Version ${version}`)
   expect(run(process.execPath, compiler, "-p", folder)).toEqual({ status: 0, said: "" })
 })
+
+it("TypeScript 5.9 accepts the shop's classes without `strict`, which is its default", () => {
+  const compilerOptions = { ...config.compilerOptions, lib: ["esnext"], strict: false, skipLibCheck: true }
+  const files = [join(root, "samples/07-shop/src/actors.ts")]
+  writeFileSync(join(folder, "loose.json"), JSON.stringify({ compilerOptions, files }))
+  expect(run(process.execPath, "node_modules/typescript/bin/tsc", "-p", "loose.json")).toEqual({
+    status: 0,
+    said: "",
+  })
+})

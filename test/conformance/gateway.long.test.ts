@@ -19,8 +19,10 @@ function counterOf(name: string, mode: ReplicationMode) {
     }
 
     @Command()
-    raise(name: string): void {
-      throw name === "CardError" ? new ActorError(name, null) : Object.assign(new Error("gone"), { name })
+    raise(code: string): void {
+      throw code === "CardError"
+        ? new ActorError(code, null)
+        : Object.assign(new Error("gone"), { name: code })
     }
 
     @Command()
@@ -109,7 +111,7 @@ describe.each(FOUR_MODES)("the gateway of a %s class", (name, mode) => {
 
   it("tells an exception from a refusal, whatever their names", async () => {
     const raise = async (code: string) =>
-      (await send(gateways[0], "POST", `${actors}/full/raise?name=${code}`)).body
+      (await send(gateways[0], "POST", `${actors}/full/raise?code=${code}`)).body
     expect(await raise("NoSuchKey")).toMatchObject({ status: 500, code: "ActorFailed" })
     expect(await raise("CardError")).toMatchObject({ status: 409, code: "CardError" })
   })

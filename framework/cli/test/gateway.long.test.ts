@@ -7,6 +7,7 @@ import { connect } from "node:net"
 import { text } from "node:stream/consumers"
 import { findFreePorts } from "@lockstep/nats"
 import { afterAll, describe, expect, it, vi } from "vitest"
+import { parse } from "yaml"
 import { generateMissingKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { readinessCommandOf } from "../src/render/gateway.ts"
@@ -51,7 +52,10 @@ let spans = ""
 const provider = createServer((incoming, response) => {
   if (incoming.url === "/charge") return void charges.push(response)
   incoming
-    .on("data", (bytes) => (spans += incoming.url === "/v1/traces" ? bytes : ""))
+    .on(
+      "data",
+      (bytes) => (spans += incoming.url === "/v1/traces" && incoming.headers["api-key"] === "k" ? bytes : ""),
+    )
     .on("end", () => response.end())
 })
 
@@ -204,6 +208,14 @@ it("lockstep gateway runs from the manifest without the classes, revokes a retir
   await bank.succeed("keys", "--rotate-token", "web", "--retire-token", "web")
   await generateMissingKeys(readManifest(project.path("lockstep.yaml")), { rotateToken: "office" })
   vi.stubEnv("OTEL_EXPORTER_OTLP_ENDPOINT", PROVIDER)
+  const manifest = {
+    ...parse(read("lockstep.yaml")),
+    secrets: ["OTEL_EXPORTER_OTLP_HEADERS"],
+    env: { OTEL_PROPAGATORS: "b4" },
+  }
+  manifest.gateway.webhooks = { "Account.onHok": "office" }
+  project.write("lockstep.yaml", JSON.stringify(manifest))
+  project.write("keys/OTEL_EXPORTER_OTLP_HEADERS.secret", "api-key=k")
   using gateway = project.start("gateway")
   await ready()
   const tokens = [retired, tokenOf("web"), old, tokenOf("office")]
@@ -215,5 +227,6 @@ it("lockstep gateway runs from the manifest without the classes, revokes a retir
   })
   gateway.child.kill("SIGTERM")
   expect(await gateway.ended).toMatchObject({ code: 0, stdout: expect.stringMatching(/"drained"\}\n$/) })
+  for (const typo of ["b4", "Account.onHok"]) expect(gateway.output.stderr).toContain(typo)
   expect(["lockstep-gateway", "Account/charged"].filter((name) => !spans.includes(name))).toEqual([])
 })

@@ -203,6 +203,25 @@ describe("a rendered gateway", () => {
     expect(service.spec.ports).toEqual([{ name: "https", port: 443, targetPort: 8443 }])
   })
 
+  it("gets the variables and secrets of the exporter, and no others", async () => {
+    const env = "env: { OTEL_PROPAGATORS: b3, OTEL_SERVICE_NAME: replicas, MAIL: x }"
+    using project = new GatewayProject(
+      "hosts: [g], callers: [web]",
+      `tls: { ca: ca.pem }\n${env}\nsecrets: [OTEL_EXPORTER_OTLP_HEADERS, TOKEN]`,
+    )
+    await project.keys()
+    for (const name of ["OTEL_EXPORTER_OTLP_HEADERS", "TOKEN"]) project.write(`keys/${name}.secret`, "key=1")
+    project.render()
+    const file = "gateway.OTEL_EXPORTER_OTLP_HEADERS.secret"
+    const { variables, secretFiles } = JSON.parse(project.read("deploy/g/gateway.json"))
+    expect({ ...variables, ...secretFiles }).toEqual({
+      OTEL_PROPAGATORS: "b3",
+      OTEL_EXPORTER_OTLP_HEADERS: `/opt/bank/deploy/g/${file}`,
+    })
+    expect(project.list("*.secret", "deploy/g")).toEqual([file])
+    expect(statSync(project.path(`deploy/g/${file}`)).mode & 0o777).toBe(0o600)
+  })
+
   it("logs in to an existing cluster, and Compose publishes its plain port only on loopback", async () => {
     using project = new GatewayProject(
       "hosts: [g], callers: [web], behindProxy: true",

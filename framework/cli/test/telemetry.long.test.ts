@@ -33,7 +33,7 @@ async function startMock() {
   const requests: Array<IncomingHttpHeaders> = []
   const spans: Array<{ label: string; spanId: string; parentSpanId: string }> = []
   const server = createServer((request, response) => {
-    if (request.url === "/charge") requests.push(request.headers)
+    if (request.url?.startsWith("/charge") === true) requests.push(request.headers)
     void text(request).then((body) => {
       const sent = { contentType: "application/json", bytes: Buffer.from(body) }
       for (const { resource, items } of request.url === "/v1/traces" ? readRequest("traces", sent) : [])
@@ -57,7 +57,11 @@ async function startMock() {
       OTEL_NODE_RESOURCE_DETECTORS: "none",
     },
     pay: (gateway: string) =>
-      new Request(`${gateway}/actors/Order/a/pay`, { method: "POST", headers, body: `["${url}/charge"]` }),
+      new Request(`${gateway}/actors/Order/a/pay`, {
+        method: "POST",
+        headers,
+        body: `["${url}/charge?key=open-sesame"]`,
+      }),
     expectTracedRequests: (service: string) =>
       vi.waitFor(() => {
         const [calls, [effect]] = [labelled(`${service}: GET`), labelled(`${service}: run charge`)]
@@ -74,7 +78,7 @@ async function startMock() {
 
 it("traces an effect's requests in a release, behind a gateway without an SDK", async () => {
   const mock = await startMock()
-  using project = new Project({ "actors.ts": ACTORS })
+  using project = new Project({ "actors.ts": ACTORS, "KEY.secret": "open-sesame" })
   await writeManifest(project, { actors: "actors.ts", telemetry: mock.url })
   const built = await project.run("build")
   expect(built).toMatchObject({ code: 0 })
@@ -86,6 +90,8 @@ it("traces an effect's requests in a release, behind a gateway without an SDK", 
     env: {
       ...mock.env,
       LOCKSTEP_SERVERS: server.url,
+      LOCKSTEP_SECRETS: "KEY",
+      LOCKSTEP_SECRETS_DIR: project.path("."),
       LOCKSTEP_REPLICA: "r0",
       LOCKSTEP_CREATE_REPLICAS: "r0",
       LOCKSTEP_MODULE: RELEASE_PATHS.actorsModule,
@@ -102,6 +108,8 @@ it("traces an effect's requests in a release, behind a gateway without an SDK", 
     .toBe(200)
   expect((await gateway.fetch(mock.pay("http://localhost"))).status).toBe(202)
   await mock.expectTracedRequests("lockstep-replica-orders")
+  for (const span of mock.labelled("lockstep-replica-orders: GET"))
+    expect(JSON.stringify(span)).toMatch(/^(?!.*open-sesame).*key=\[secret KEY\]/)
 })
 
 it("exports the gateway's and the replicas' spans under `lockstep dev`, as .env says", async () => {

@@ -41,6 +41,7 @@ export class Authorizer {
         return [method, this.#callerOf(name, `The webhook ${method}`)]
       }),
     )
+    for (const [name, caller] of this.#webhooks) void warnIfUnknown(name, caller)
   }
 
   /** Returns any caller's client, to read a target. Throws a Refusal if no such request can be granted. */
@@ -76,6 +77,17 @@ export class Authorizer {
     throw new TypeError(
       `${source} names the caller ${JSON.stringify(name)}, but the gateway's callers are: ${this.#callers.map((one) => one.name).join(", ")}.`,
     )
+  }
+}
+
+/** The sender of a misspelt webhook gets only 401. Readiness reports a failure to connect. */
+async function warnIfUnknown(webhook: string, caller: Caller): Promise<void> {
+  const dot = webhook.lastIndexOf(".")
+  try {
+    await (await caller.connect()).methodOf(webhook.slice(0, dot), webhook.slice(dot + 1))
+  } catch (cause) {
+    if (cause instanceof UnknownTarget)
+      process.emitWarning(`The webhook ${webhook} is unknown: ${cause.detail}.`, "LockstepWarning")
   }
 }
 

@@ -38,7 +38,7 @@ export class Origins {
     const isLink = headers.get("sec-fetch-dest") === "document" && !/^\/(?:actors|events)\//.test(path)
     const isOwnSite = site === null || site === "none"
     if (origin === null ? isOwnSite || isLink : isOwnSite && origin.endsWith(`://${host}`)) return
-    const flag = this.#isOpen ? " `lockstep dev --cors` allows the pages of this machine." : ""
+    const flag = this.#isOpen ? " `lockstep dev --cors` allows pages at localhost, 127.0.0.1 and [::1]." : ""
     throw new Refusal(
       "ForeignOrigin",
       `A page of ${origin === null ? "another origin" : quote(origin)} may not call this gateway, because \`origins\` does not list it.${flag}`,

@@ -53,6 +53,11 @@ export function problemOf(error: unknown, worstEffect: "no" | "unknown"): Proble
   return {
     ...problem,
     ...(worstEffect === "no" && { tookEffect: "no" }),
+    ...(worstEffect === "no" &&
+      problem.tookEffect === "unknown" &&
+      problem.retryAfter !== undefined && {
+        detail: "The replicas have not answered in time. The request changes nothing; repeat it.",
+      }),
     ...(problem.data !== undefined && { data: toJson(problem.data) }),
     ...(error instanceof InvalidJson && error.path !== "" && { path: error.path }),
   }

@@ -159,7 +159,9 @@ describe("authorize", () => {
     const authorize = (request: Request) => request.text().then(() => ({ caller: "web" }))
     await using gateway = mount({ authorize, origin: [PAGE] } as object)
     expect((await gateway.as("", `POST ${ACCOUNTS}/a/deposit [1]`)).status).toBe(500)
-    expect([warn.mock.calls, gateway.failures].join()).toMatch(/ignores the option origin\..*target\.args/)
+    expect(JSON.stringify([warn.mock.calls, gateway.failures])).toMatch(
+      /ignores the option origin\..*target\.args/,
+    )
   })
 
   it("keeps an exception's message from users", async () => {

@@ -1,5 +1,7 @@
 import { hasSubscribers } from "node:diagnostics_channel"
 import { createRequire, syncBuiltinESMExports } from "node:module"
+import type { Attributes, Span } from "@opentelemetry/api"
+import { loadedSecretFilter } from "./secrets.ts"
 import { otelVariablesOf } from "./telemetry.ts"
 
 /**
@@ -15,6 +17,7 @@ export async function withOutgoingHttpTraced<Loaded>(load: () => Promise<Loaded>
     new HttpInstrumentation({
       disableIncomingRequestInstrumentation: true,
       requireParentforOutgoingSpans: true,
+      requestHook: hideSecrets,
     }).enable()
     // The instrumentation patches a module when it is required, which an ES module's import does not do.
     for (const name of ["http", "https"]) require(name)
@@ -25,9 +28,17 @@ export async function withOutgoingHttpTraced<Loaded>(load: () => Promise<Loaded>
   await instrument("undici", async () => {
     if (hasSubscribers("undici:request:create")) return
     const { UndiciInstrumentation } = await import("@opentelemetry/instrumentation-undici")
-    new UndiciInstrumentation({ requireParentforSpans: true }).enable()
+    new UndiciInstrumentation({ requireParentforSpans: true, requestHook: hideSecrets }).enable()
   })
   return loaded
+}
+
+/** Some services take their key in the URL, which a request's span shows. */
+function hideSecrets(span: Span & { readonly attributes?: Attributes }): void {
+  const hide = loadedSecretFilter()
+  if (hide === undefined) return
+  for (const [name, value] of Object.entries(span.attributes ?? {}))
+    if (typeof value === "string") span.setAttribute(name, hide(value))
 }
 
 async function instrument(name: "http" | "undici", enable: () => Promise<void>): Promise<void> {

@@ -1,8 +1,9 @@
 import { createHash } from "node:crypto"
 import { hostname } from "node:os"
-import { type Span, trace } from "@opentelemetry/api"
+import { diag, DiagLogLevel, type Span, trace } from "@opentelemetry/api"
 import { envDetector, type Resource, resourceFromAttributes } from "@opentelemetry/resources"
 import type { ReadableSpan, SpanProcessor } from "@opentelemetry/sdk-trace"
+import { printableLines } from "lockstep"
 import { addProcessor, registeredProvider } from "./tracer-provider.ts"
 
 /** The process that exports telemetry. A gateway has no `replica`. */
@@ -23,6 +24,7 @@ type Variables = Readonly<Record<string, string>>
 /** Registers the SDK that the `OTEL_*` variables describe. */
 export async function startSdk(variables: Variables, exporter: Exporter): Promise<Telemetry> {
   const { NodeSDK, startNodeSdk } = await loadSdk()
+  if (!("OTEL_LOG_LEVEL" in variables || "OTEL_CONFIG_FILE" in variables)) warnOfSdkProblems()
   // A configuration file takes the place of all other variables.
   if ("OTEL_CONFIG_FILE" in variables) return withVariables(variables, startNodeSdk)
   const { attributes, serviceOf } = resourceOf(exporter, variables)
@@ -46,6 +48,27 @@ export async function startSdk(variables: Variables, exporter: Exporter): Promis
       addProcessor(provider, groupServices(serviceOf))
     return sdk
   })
+}
+
+const WARNINGS_MAX = 10
+
+/** By itself, the SDK is silent about a misspelt exporter or a refused export. */
+function warnOfSdkProblems(): void {
+  const seen = new Set<string>()
+  const warn = (text: unknown): void => {
+    // An error arrives as JSON, with its stack.
+    const message = /"message":"(.+?)"[,}]/.exec(String(text))?.[1] ?? String(text).slice(0, 300)
+    if (seen.size >= WARNINGS_MAX || seen.has(message)) return
+    seen.add(message)
+    process.emitWarning(
+      printableLines(`OpenTelemetry: ${message} (OTEL_LOG_LEVEL=warn shows each occurrence)`),
+      "LockstepWarning",
+    )
+  }
+  diag.setLogger(
+    { error: warn, warn, info: warn, debug: warn, verbose: warn },
+    { logLevel: DiagLogLevel.WARN, suppressOverrideMessage: true },
+  )
 }
 
 /** Imports the OpenTelemetry SDK. The SDK is large, so only users who export telemetry install it. */

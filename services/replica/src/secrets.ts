@@ -37,10 +37,17 @@ export function readSecret(file: string): string {
   return text
 }
 
+const FILTER = Symbol.for("lockstep.hideSecrets")
+
+/** Returns the filter for the secrets that this process has loaded, if any. */
+export function loadedSecretFilter(): ((text: string) => string) | undefined {
+  return Reflect.get(globalThis, FILTER)
+}
+
 function hideInLogs(secrets: Secrets): void {
   const hide = secretFilterOf(secrets)
   // The runtime applies this filter to telemetry, and to the errors of effects, which it replicates.
-  Reflect.set(globalThis, Symbol.for("lockstep.hideSecrets"), hide)
+  Reflect.set(globalThis, FILTER, hide)
   for (const stream of [process.stdout, process.stderr]) {
     const write = stream.write.bind(stream)
     stream.write = (chunk: unknown, ...rest: ReadonlyArray<unknown>): boolean =>

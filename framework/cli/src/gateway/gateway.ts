@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { type GatewayServer, serveGateway } from "@lockstep/gateway"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { JsonLog } from "@lockstep/replica-service/json-log"
+import { readSecret } from "@lockstep/replica-service/secrets"
 import { otelVariablesOf, startTelemetry } from "@lockstep/replica-service/telemetry"
 import { listenAddressOf, withGateway } from "../manifest/gateway.ts"
 import { readManifest } from "../manifest/read.ts"
@@ -29,7 +30,13 @@ export async function runGatewayCommand(flags: GatewayFlags): Promise<void> {
   const settings = settingsOf(flags)
   const { servers, group = "main" } = settings.serve.connect
   const log = new JsonLog(process.stdout)
-  const variables = { OTEL_EXPORTER_OTLP_ENDPOINT: settings.telemetry, ...otelVariablesOf(process.env) }
+  const secrets = Object.entries(settings.secretFiles ?? {}).map(([name, file]) => [name, readSecret(file)])
+  const variables = {
+    OTEL_EXPORTER_OTLP_ENDPOINT: settings.telemetry,
+    ...settings.variables,
+    ...Object.fromEntries(secrets),
+    ...otelVariablesOf(process.env),
+  }
   const telemetry = await startTelemetry(variables, { servers: [servers].flat(), group })
   const server = await listen(settings, log)
   const callers = settings.serve.callers.map(({ name }) => name)

@@ -6,6 +6,7 @@ import { checkGatewayCertificate, gatewayCertificatePathsOf } from "../keys/gate
 import { loginOf } from "../keys/login.ts"
 import { checkLoginFiles } from "../keys/operator.ts"
 import { tokenHashesOf, tokenPathOf } from "../keys/tokens.ts"
+import { secretFileOf } from "../manifest/environment.ts"
 import { findExposureErrors, type GatewayManifest } from "../manifest/gateway.ts"
 import { caCertificatePath, keyFilePathOf, natsServerUrlOf } from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
@@ -21,6 +22,9 @@ export interface GatewaySettings {
   readonly drainMs: number
   /** The OTLP endpoint. */
   readonly telemetry?: string | undefined
+  /** The manifest's variables for telemetry: the values of the plain ones, and the files of the secret ones. */
+  readonly variables?: Readonly<Record<string, string>>
+  readonly secretFiles?: Readonly<Record<string, string>>
 }
 
 /** The address of one gateway process, and the places of its files. */
@@ -64,7 +68,26 @@ export function gatewaySettingsOf(
     callers,
     limits,
   }
-  return { serve, drainMs, telemetry }
+  const variables = Object.entries(manifest.env ?? {}).filter(
+    ([name, value]) =>
+      SHARED_VARIABLE.test(name) || (name === "OTEL_SERVICE_NAME" && value.includes("{group}")),
+  )
+  const secretFiles = gatewaySecretsOf(manifest).map((name) => [name, pathOf(secretFileOf(manifest, name))])
+  return {
+    serve,
+    drainMs,
+    telemetry,
+    variables: Object.fromEntries(variables),
+    secretFiles: Object.fromEntries(secretFiles),
+  }
+}
+
+/** A trace begins at the gateway, so it must sample, propagate and export as the replicas do. */
+const SHARED_VARIABLE = /^OTEL_(?:EXPORTER_(?:OTLP|ZIPKIN)_|TRACES_|PROPAGATORS$)/
+
+/** Returns the names of the manifest's secrets that a gateway needs. */
+export function gatewaySecretsOf({ secrets = [] }: GatewayManifest): Array<string> {
+  return secrets.filter((name) => SHARED_VARIABLE.test(name))
 }
 
 function callerOf(manifest: GatewayManifest, name: string, pathOf: GatewayPlace["pathOf"]): GatewayCaller {

@@ -1,10 +1,10 @@
 import { basename } from "node:path"
-import { type GatewayPlace, gatewaySettingsOf } from "../gateway/settings.ts"
+import { type GatewayPlace, gatewaySecretsOf, gatewaySettingsOf } from "../gateway/settings.ts"
 import { gatewayCertificatePathsOf } from "../keys/gateway-certificate.ts"
 import { loginFilesOf } from "../keys/login.ts"
 import type { GatewayManifest } from "../manifest/gateway.ts"
 import { caCertificatePath } from "../manifest/manifest.ts"
-import { CA_FILE_NAME, copyOfKeyFile } from "./credentials.ts"
+import { CA_FILE_NAME, copyOfKeyFile, secretFiles } from "./credentials.ts"
 import type { RenderedFile } from "./files.ts"
 import { CONTAINER_PATHS } from "./image.ts"
 
@@ -28,9 +28,11 @@ export function gatewayFiles(
     ...manifest.gateway.callers.flatMap((name) => loginFilesOf(manifest, `caller-${name}`)),
     ...(manifest.gateway.tls ? Object.values(gatewayCertificatePathsOf(manifest)) : []),
   ]
+  const secrets = secretFiles({ ...manifest, secrets: gatewaySecretsOf(manifest) })
   return [
     { path: GATEWAY_SETTINGS_NAME, text: `${JSON.stringify(settings, undefined, 2)}\n` },
     ...copied.map((file) => ({ path: nameOf(file), text: copyOfKeyFile(file).text })),
+    ...secrets.map(({ path, text }) => ({ path: nameOf(path), text })),
   ]
 }
 

@@ -139,7 +139,7 @@ function actorErrorOf(callee: ActorCallTarget, outcome: Outcome & { _tag: "Threw
     code,
     data,
     isException: isException(outcome),
-    message: `${describeCallee(callee)} ${isUnchanged ? `refused: ${code}` : `failed: ${code}. ${CHANGES_KEPT}`}`,
+    message: `${describeCallee(callee)} ${isUnchanged ? `${isException(outcome) ? "failed" : "refused"}: ${code}` : `failed: ${code}. ${CHANGES_KEPT}`}`,
     tookEffect: isUndone === true ? "no" : "yes",
   })
 }
