@@ -4,6 +4,7 @@ import * as lockstep from "lockstep"
 import * as develop from "lockstep/develop"
 import * as dynamic from "lockstep/dynamic"
 import * as effect from "lockstep/effect"
+import * as gateway from "lockstep/gateway"
 import * as nest from "lockstep/nest"
 import * as replica from "lockstep/replica"
 import * as testing from "lockstep/testing"
@@ -23,6 +24,7 @@ const VALUES = {
     "Forbidden",
     "GroupMismatch",
     "HandOverUnfinished",
+    "HttpRequest",
     "InvalidArgument",
     "LWWRegister",
     "LockstepError",
@@ -73,6 +75,7 @@ const VALUES = {
     "linkGroups",
     "multiMaster",
     "primaryBackup",
+    "printableLines",
     "provide",
     "stateMachine",
     "truncateLogs",
@@ -89,9 +92,14 @@ const VALUES = {
     "fromJson",
     "jsonFromText",
     "parseJson",
+    "parseRunId",
+    "stringifyJson",
+    "textSchemaOf",
     "toJson",
+    "withTraceContext",
   ],
   "lockstep/effect": ["ConnectError", "Lockstep", "connect", "fromEnvironment"],
+  "lockstep/gateway": ["createGateway", "createToken", "hashToken", "serveGateway"],
   "lockstep/nest": ["LockstepClient", "LockstepExceptionFilter", "LockstepModule"],
   "lockstep/replica": ["ReplicaProcess"],
   "lockstep/testing": [
@@ -157,6 +165,7 @@ const TYPES = {
     "HostOptions",
     "HostStatus",
     "HttpProblem",
+    "HttpRequestOptions",
     "InjectionToken",
     "LeaderlessMode",
     "LeaderlessOptions",
@@ -206,6 +215,7 @@ describe("the public API", () => {
       "lockstep/develop": names(develop),
       "lockstep/dynamic": names(dynamic),
       "lockstep/effect": names(effect),
+      "lockstep/gateway": names(gateway),
       "lockstep/nest": names(nest),
       "lockstep/replica": names(replica),
       "lockstep/testing": names(testing),

@@ -1,6 +1,6 @@
 import { hasSubscribers } from "node:diagnostics_channel"
 import { createRequire, syncBuiltinESMExports } from "node:module"
-import type { Attributes, Span } from "@opentelemetry/api"
+import { type Attributes, type Span, trace } from "@opentelemetry/api"
 import { loadedSecretFilter } from "./secrets.ts"
 import { otelVariablesOf } from "./telemetry.ts"
 
@@ -16,7 +16,7 @@ export async function withOutgoingHttpTraced<Loaded>(load: () => Promise<Loaded>
     const { HttpInstrumentation } = await import("@opentelemetry/instrumentation-http")
     new HttpInstrumentation({
       disableIncomingRequestInstrumentation: true,
-      requireParentforOutgoingSpans: true,
+      ignoreOutgoingRequestHook: isOutsideTrace,
       requestHook: hideSecrets,
     }).enable()
     // The instrumentation patches a module when it is required, which an ES module's import does not do.
@@ -28,9 +28,14 @@ export async function withOutgoingHttpTraced<Loaded>(load: () => Promise<Loaded>
   await instrument("undici", async () => {
     if (hasSubscribers("undici:request:create")) return
     const { UndiciInstrumentation } = await import("@opentelemetry/instrumentation-undici")
-    new UndiciInstrumentation({ requireParentforSpans: true, requestHook: hideSecrets }).enable()
+    new UndiciInstrumentation({ ignoreRequestHook: isOutsideTrace, requestHook: hideSecrets }).enable()
   })
   return loaded
+}
+
+/** The exporters' own requests would otherwise be counted in the metrics. */
+function isOutsideTrace(): boolean {
+  return trace.getActiveSpan() === undefined
 }
 
 /** Some services take their key in the URL, which a request's span shows. */

@@ -1,4 +1,3 @@
-import type { Ajv2020 } from "ajv/dist/2020.js"
 import type { JsonSchema } from "../api.ts"
 import { isJsonArray, isJsonObject, type Json } from "../json.ts"
 import { ANY, isCoercing } from "./forms.ts"
@@ -11,30 +10,6 @@ export function tolerantSchemaOf(schema: JsonSchema): JsonSchema {
   return JSON.parse(JSON.stringify(schema), (_, part: Json) =>
     isJsonObject(part) && isCoercing(part) ? ANY : part,
   )
-}
-
-/** Replaces the keywords that schema libraries read more generously than JSON Schema does. */
-export function withTolerantKeywords(ajv: Ajv2020): Ajv2020 {
-  return ajv
-    .removeKeyword("multipleOf")
-    .addKeyword({
-      keyword: "multipleOf",
-      type: "number",
-      errors: false,
-      error: { message: ({ schema }) => `must be multiple of ${schema}` },
-      validate(step: number, value: number) {
-        const count = Math.abs(value / step) // its rounding error grows with it
-        return !(Math.abs(count - Math.round(count)) > 1e-7 + count * 1e-14)
-      },
-    })
-    .removeKeyword("minLength")
-    .addKeyword({
-      keyword: "minLength",
-      type: "string",
-      errors: false,
-      error: { message: ({ schema }) => `must NOT have fewer than ${schema} characters` },
-      validate: (min: number, text: string) => text.length >= min, // in UTF-16 units, not in code points
-    })
 }
 
 /** Resolves the tags that a JSON Schema does not list: `$number`, `$object`, and `$undefined` in a field. */

@@ -2,7 +2,7 @@ import { Ajv2020, type ErrorObject, type ValidateFunction } from "ajv/dist/2020.
 import type { JsonSchema } from "../api.ts"
 import { InvalidJson, isJsonArray, isJsonObject, type Json, pathOf } from "../json.ts"
 import { alternativesOf, NATURAL_PATTERN, POSITIVE_PATTERN, tagOf } from "./forms.ts"
-import { tolerantFormOf, tolerantSchemaOf, withTolerantKeywords } from "./tolerance.ts"
+import { tolerantFormOf, tolerantSchemaOf } from "./tolerance.ts"
 
 /** Throws {@link InvalidJson} if the value does not match. */
 export type Validator = (json: Json) => void
@@ -39,6 +39,30 @@ const OPTIONS = {
   multipleOfPrecision: 7,
   code: { regExp: Object.assign(compilePattern, { code: "compilePattern" }) },
 } as const
+
+/** Replaces the keywords that schema libraries read more generously than JSON Schema does. */
+function withTolerantKeywords(ajv: Ajv2020): Ajv2020 {
+  return ajv
+    .removeKeyword("multipleOf")
+    .addKeyword({
+      keyword: "multipleOf",
+      type: "number",
+      errors: false,
+      error: { message: ({ schema }) => `must be multiple of ${schema}` },
+      validate(step: number, value: number) {
+        const count = Math.abs(value / step) // its rounding error grows with it
+        return !(Math.abs(count - Math.round(count)) > 1e-7 + count * 1e-14)
+      },
+    })
+    .removeKeyword("minLength")
+    .addKeyword({
+      keyword: "minLength",
+      type: "string",
+      errors: false,
+      error: { message: ({ schema }) => `must NOT have fewer than ${schema} characters` },
+      validate: (min: number, text: string) => text.length >= min, // in UTF-16 units, not in code points
+    })
+}
 
 /** A pattern comes from a regular expression with or without Unicode mode, so a match in either counts. */
 function compilePattern(source: string): Pick<RegExp, "test"> {
