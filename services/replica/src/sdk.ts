@@ -58,6 +58,7 @@ function warnOfSdkProblems(): void {
   const warn = (text: unknown): void => {
     // An error arrives as JSON, with its stack.
     const message = /"message":"(.+?)"[,}]/.exec(String(text))?.[1] ?? String(text).slice(0, 300)
+    if (message.includes('contains "none"')) return // the operator has chosen that
     if (seen.size >= WARNINGS_MAX || seen.has(message)) return
     seen.add(message)
     process.emitWarning(
