@@ -55,9 +55,10 @@ const WARNINGS_MAX = 10
 /** By itself, the SDK is silent about a misspelt exporter or a refused export. */
 function warnOfSdkProblems(): void {
   const seen = new Set<string>()
-  const warn = (text: unknown): void => {
+  const warn = (...parts: ReadonlyArray<unknown>): void => {
+    const text = parts.filter((part) => typeof part === "string" || part instanceof Error).join(" ")
     // An error arrives as JSON, with its stack.
-    const message = /"message":"(.+?)"[,}]/.exec(String(text))?.[1] ?? String(text).slice(0, 300)
+    const message = /"message":"(.+?)"[,}]/.exec(text)?.[1] ?? text.slice(0, 300)
     if (message.includes('contains "none"')) return // the operator has chosen that
     if (seen.size >= WARNINGS_MAX || seen.has(message)) return
     seen.add(message)
