@@ -3,7 +3,7 @@ import { type ApiMethod, argumentsFromJson, InvalidJson, type Json, parseJson } 
 import { checkDepth, readBody, readWholeBody } from "./body.ts"
 import type { Incoming } from "./exchange.ts"
 import { Refusal } from "./problem.ts"
-import { queryFormOf } from "./query-form.ts"
+import { isJson, isUntyped, queryFormOf } from "./query-form.ts"
 import { queryListsOf } from "./query.ts"
 
 /** Reads and checks the arguments of a call. */
@@ -31,7 +31,7 @@ function argumentsOf({ request, limits }: Incoming, method: ApiMethod, body: str
   if (body.trim() === "") {
     const entries = Array.from(query, ([name, texts]) => [
       name,
-      argumentOf(method, name, texts, limits.depthMax),
+      argumentOf({ request, limits }, method, name, texts),
     ])
     // A POST that has lost its body must not pass for one with null or an empty array.
     for (const parameter of request.method === "POST" ? [] : (method.parameters ?? [])) {
@@ -55,11 +55,19 @@ function argumentsOf({ request, limits }: Incoming, method: ApiMethod, body: str
   }
 }
 
-function argumentOf(method: ApiMethod, name: string, texts: ReadonlyArray<string>, depthMax: number): Json {
+function argumentOf(
+  { request, limits }: Incoming,
+  method: ApiMethod,
+  name: string,
+  texts: ReadonlyArray<string>,
+): Json {
   const parameter = method.parameters?.find((one) => one.name === name)
   if (parameter === undefined && method.parameters !== undefined) return null // refused with the known names
+  const [described, [text = ""]] = [parameter ?? { name, schema: {}, isOptional: false }, texts]
+  // A POST refuses broken JSON, which a command would otherwise store as a string.
+  if (request.method !== "POST" && texts.length === 1 && isUntyped(described) && !isJson(text)) return text
   try {
-    return queryFormOf(parameter ?? { name, schema: {}, isOptional: false }).read(texts, depthMax)
+    return queryFormOf(described).read(texts, limits.depthMax)
   } catch (cause) {
     throw cause instanceof InvalidJson
       ? new InvalidJson({ target: method.target, path: name }, cause.problem)

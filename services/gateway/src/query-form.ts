@@ -35,7 +35,8 @@ function listFormOf({ name, schema, isOptional }: ApiParameter): QueryForm | und
     read(texts, depthMax) {
       const [first = ""] = texts
       if (texts.length === 1 && first === "" && minItems === 0) return [] // as OpenAPI writes an empty array
-      if (texts.length > 1 || !isJsonList(first)) return texts.map((text) => item.read([text], depthMax))
+      if (texts.length > 1 || !/^\s*\[/.test(first) || !isJson(first))
+        return texts.map((text) => item.read([text], depthMax))
       checkDepth(first, depthMax)
       return parseJson(first)
     },
@@ -56,9 +57,15 @@ function singleFormOf(parameter: ApiParameter): QueryForm {
   }
 }
 
-function isJsonList(text: string): boolean {
+/** A GET gives such a parameter any text: as JSON if it is that, and otherwise as a string. */
+export function isUntyped({ schema }: ApiParameter): boolean {
+  return Object.keys(schema).every((keyword) => keyword === "description")
+}
+
+export function isJson(text: string): boolean {
   try {
-    return /^\s*\[/.test(text) && Array.isArray(JSON.parse(text))
+    JSON.parse(text)
+    return true
   } catch {
     return false
   }

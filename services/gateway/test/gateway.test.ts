@@ -109,7 +109,12 @@ describe("a problem", () => {
     ["a stray percent sign", () => get("/100%/balance"), 400, /%25/],
     ["invalid UTF-8", () => post("/a/echo", Buffer.from('["é"]', "latin1")), 400, /UTF-8/],
     ["deep nesting", () => post("/a/echo", "[".repeat(40)), 400, /deeper than 32/],
-    ["deep nesting in the query", () => get(`/a/echo?value=${"[".repeat(40)}`), 400, /deeper than 32/],
+    [
+      "deep nesting in the query",
+      () => get(`/a/echo?value=${"[".repeat(40)}${"]".repeat(40)}`),
+      400,
+      /deeper than 32/,
+    ],
     [
       "an empty idempotency key",
       () => post("/a/deposit", "[1]", { "idempotency-key": '""' }),

@@ -96,6 +96,25 @@ it("returns a long integer with the same digits, or refuses it", async () => {
     })
 })
 
+it.each(["[", "[draft] title", '"a" or b', "{name}"])(
+  "takes %s as text for a parameter without a schema, but only by GET",
+  async (text) => {
+    const path = `echo?value=${encodeURIComponent(text)}`
+    expect(await resultOf(ask(path))).toBe(text)
+    expect(await problemOf(post(path, ""))).toMatchObject({ status: 400, path: "value" })
+  },
+)
+
+it.each([
+  ["/actors/Values/a/echo?value=1", 200],
+  ["/events/Values", 200],
+  ["/healthz", 200],
+  ["/actorsValues", 404],
+])("answers HEAD %s without a body", async (path, status) => {
+  const response = await gateway.fetch(new Request(`http://localhost${path}`, { method: "HEAD" }))
+  expect([response.status, response.body, response.headers.has("content-type")]).toEqual([status, null, true])
+})
+
 it("lets the method's own schema convert a value", async () => {
   const form = { price: 8_388_608.04, due: "2030-01-31T12:00:00.000Z", id: "9007199254740993" }
   expect(await resultOf(post("fill", JSON.stringify([form, "red, blue", "many"])))).toEqual({

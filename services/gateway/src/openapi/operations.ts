@@ -2,7 +2,7 @@ import type { HttpRequestOptions } from "lockstep"
 import type { ApiClass, ApiMethod, ApiParameter, Json, JsonSchema } from "lockstep/dynamic"
 import { FORM_TYPE } from "../body.ts"
 import { PAGE_KEYS_MAX } from "../keys.ts"
-import { queryFormOf } from "../query-form.ts"
+import { isUntyped, queryFormOf } from "../query-form.ts"
 import { portableSchemaOf, withDistinctNull, withoutTuples } from "./portable.ts"
 import { KEY_SCHEMA, problemResponsesOf, referenceTo } from "./components.ts"
 import type { Names } from "./names.ts"
@@ -204,7 +204,7 @@ function queryParameterOf(parameter: ApiParameter, embedded: JsonSchema, style: 
   }
   if (schema !== undefined) return { ...common, schema: portableSchemaOf(schema) }
   const text = { type: "string", contentMediaType: "application/json", "x-go-type": "string" } // or Go takes it for bytes
-  if (Object.keys(parameter.schema).every((keyword) => keyword === "description"))
+  if (isUntyped(parameter))
     return { ...common, schema: { ...text, description: "JSON, or else plain text." } }
   return style === "string"
     ? { ...common, schema: { ...text, description: "JSON.", contentSchema: embedded } }
