@@ -1,4 +1,3 @@
-import { Hono } from "hono"
 import type { DynamicClient } from "lockstep/dynamic"
 import { type Access, accessOf } from "./access.ts"
 import { Authorizer } from "./authorizer.ts"
@@ -21,7 +20,7 @@ import { Origins } from "./origins.ts"
 import { checkMethod, problemOf, problemResponse, quote, Refusal } from "./problem.ts"
 import { Readiness } from "./readiness.ts"
 import { answerRun } from "./runs.ts"
-import { parseActorsPath, parseEventsPath, parseRunsPath, type TargetParser } from "./target.ts"
+import { parseEventsPath, parserOf, type TargetParser } from "./target.ts"
 import { annotate, withTelemetry } from "./telemetry.ts"
 import { normalizeBasePath, pathOf, publicBasePathOf } from "./url.ts"
 
@@ -54,36 +53,16 @@ export function createGateway(options: GatewayOptions): Gateway {
   const [origins, authorizer] = [new Origins(options), new Authorizer(options, access.permanent, limits)]
   const readiness = new Readiness(access.permanent, onError)
   const [documents, isOpen] = [new DocumentCache(), options.callers === "open"]
-  const shared = { origins, access, authorizer, documents, isOpen, basePath, limits, onError }
-
-  // Hono would decode `%25` and `%2F` differently from other escapes, so the routes get the raw path.
-  const app = new Hono({ getPath: ({ url }) => pathOf(url, basePath) })
-  const route = (path: string, parse: TargetParser): unknown =>
-    app.all(path, ({ req }) => handle(shared, req.raw, req.path, parse))
-  route("/actors/*", parseActorsPath)
-  route("/runs/*", parseRunsPath)
-  route("/events/*", parseEventsPath)
-  route("/openapi.json", () => ({ kind: "openapi" }))
-  app.all("/healthz", ({ req }) => probe(req.raw, () => undefined))
-  app.all("/readyz", ({ req }) => probe(req.raw, () => readiness.check()))
-  app.notFound(({ req }) => {
-    const routes = [
-      "/actors/{class}/{key}/{method}",
-      "/actors/{class}",
-      "/runs/{id}",
-      "/events/{class}",
-      "/openapi.json",
-    ]
-    const detail = `${quote(req.path)} is no route. Choose from: ${routes.map((one) => basePath + one).join(", ")}.`
-    return problemResponse(problemOf(new Refusal("NotFound", detail), "no"))
-  })
+  const shared = { origins, access, authorizer, readiness, documents, isOpen, basePath, limits, onError }
 
   let closing: Promise<void> | undefined
   const close = (): Promise<void> => {
     readiness.close()
     return (closing ??= access.close())
   }
-  const handler = origins.withCors((request) => Promise.resolve(app.fetch(request)))
+  const handler = origins.withCors((request) =>
+    request.method === "HEAD" ? route(shared, request).then(withoutBody) : route(shared, request),
+  )
   const fetch = withTelemetry(handler, { basePath, traceKeys: options.connect.traceKeys })
   return { fetch, close, [Symbol.asyncDispose]: close }
 }
@@ -92,11 +71,35 @@ interface Shared {
   readonly origins: Origins
   readonly access: Access
   readonly authorizer: Authorizer
+  readonly readiness: Readiness
   readonly documents: DocumentCache
   readonly isOpen: boolean
   readonly basePath: string
   readonly limits: GatewayLimits
   readonly onError: FailureListener
+}
+
+const ROUTES = [
+  "/actors/{class}/{key}/{method}",
+  "/actors/{class}",
+  "/runs/{id}",
+  "/events/{class}",
+  "/openapi.json",
+]
+
+function route(shared: Shared, request: Request): Promise<Response> {
+  const path = pathOf(request.url, shared.basePath)
+  const parse = parserOf(path)
+  if (parse !== undefined) return handle(shared, request, path, parse)
+  if (path === "/healthz") return probe(request, () => undefined)
+  if (path === "/readyz") return probe(request, () => shared.readiness.check())
+  const detail = `${quote(path)} is no route. Choose from: ${ROUTES.map((one) => shared.basePath + one).join(", ")}.`
+  return Promise.resolve(problemResponse(problemOf(new Refusal("NotFound", detail), "no")))
+}
+
+function withoutBody({ body, status, headers }: Response): Response {
+  body?.cancel().catch(() => undefined) // the stream has failed already
+  return new Response(null, { status, headers })
 }
 
 /** Admits a request, answers it, and turns any error into a problem. */
@@ -118,7 +121,18 @@ async function handle(
     const grant: Grant =
       caller === undefined ? await authorizer.admit(request, target) : { caller, isPublic: false }
     caller = grant.caller
-    exchange = { request, basePath, limits, target: undefined, worstEffect: "no", session: "", ...grant }
+    const { user, isPublic } = grant
+    exchange = {
+      request,
+      basePath,
+      limits,
+      caller,
+      user,
+      isPublic,
+      target: undefined,
+      worstEffect: "no",
+      session: "",
+    }
     return await answer(shared, exchange, caller.client ?? (await caller.connect()), target)
   } catch (error) {
     const problem = problemOf(error, exchange?.worstEffect ?? "no")

@@ -4,6 +4,7 @@ import { createServer as createHttpServer, type Server, STATUS_CODES } from "nod
 import { createServer as createHttpsServer } from "node:https"
 import type { AddressInfo } from "node:net"
 import type { Duplex } from "node:stream"
+import { setFlagsFromString } from "node:v8"
 import { getRequestListener } from "@hono/node-server"
 import { createGateway } from "./gateway.ts"
 import { isLoopback } from "./origins.ts"
@@ -14,7 +15,8 @@ import { escapeDotSegments, normalizeBasePath } from "./url.ts"
 
 /**
  * Serves the gateway over HTTP or HTTPS. Resolves once it listens; `/readyz` tells when it can serve calls.
- * Like every Hono server on Node, it replaces the global `Request` and `Response` with faster equivalents.
+ * Like every Hono server on Node, it replaces the global `Request` and `Response` with faster equivalents. It also
+ * turns off V8's allocation-site pretenuring in the process, which would keep finished requests in memory.
  *
  * Rejects with TypeError for invalid options, and with Node's error, such as `EADDRINUSE`, if it cannot listen.
  *
@@ -32,6 +34,8 @@ export async function serveGateway(options: ServeOptions): Promise<GatewayServer
   checkExposure(host, options)
   const server = createServer(tls).on("clientError", answerClientError)
   const gateway = createGateway(options)
+  // Requests wait for the log, so V8 takes them for long-lived. Each minor collection then takes six times as long.
+  setFlagsFromString("--no-allocation-site-pretenuring")
   // HTTP/1.0 needs no Host header, and the probes of load balancers often have none.
   const listener = getRequestListener(gateway.fetch, {
     hostname: "localhost",

@@ -14,17 +14,29 @@ export type TargetParser = (
   client: DynamicClient,
 ) => GatewayTarget | Promise<GatewayTarget>
 
+/** Returns undefined if the path names no target. */
+export function parserOf(path: string): TargetParser | undefined {
+  if (/^\/actors(?:\/|$)/.test(path)) return parseActorsPath
+  if (/^\/runs(?:\/|$)/.test(path)) return parseRunsPath
+  if (/^\/events(?:\/|$)/.test(path)) return parseEventsPath
+  return path === "/openapi.json" ? () => ({ kind: "openapi" }) : undefined
+}
+
 /**
  * Reads `/actors/{class}/{key}/{method}` and `/actors/{class}`. A class's name may span several segments, but a
  * key is always one. If a path is both a call and a listing, it is the call.
  */
-export const parseActorsPath: TargetParser = (incoming, path, client) => {
+const parseActorsPath: TargetParser = (incoming, path, client) => {
   const segments = segmentsOf(path.slice("/actors/".length))
   const [key = "", method = ""] = segments.slice(-2)
   const type = segments.length === 3 ? (segments[0] ?? "") : segments.slice(0, -2).join("/")
   let args: Promise<ReadonlyArray<unknown>> | undefined
-  const read = async (): Promise<ReadonlyArray<unknown>> =>
-    readArguments(incoming, await methodOf(client, call))
+  const read = (): Promise<ReadonlyArray<unknown>> => {
+    const found = methodOf(client, call)
+    return found instanceof Promise
+      ? found.then((one) => readArguments(incoming, one))
+      : readArguments(incoming, found)
+  }
   const call: TargetOf<"call"> = { kind: "call", class: type, key, method, args: () => (args ??= read()) }
   if (findMethod(client.api, call) !== undefined) return call
   const whole = segments.join("/").replace(/\/$/, "")
@@ -47,7 +59,7 @@ export const parseEventsPath: TargetParser = ({ request }, path) => {
 }
 
 /** An id names its actor, and the replicas find the run only at that actor. */
-export const parseRunsPath: TargetParser = (_, path) => {
+const parseRunsPath: TargetParser = (_, path) => {
   const [id = "", ...rest] = segmentsOf(path.slice("/runs/".length).replace(/\/$/, ""))
   const isCancel = rest.length === 1 && rest[0] === "cancel"
   if (id === "" || (rest.length > 0 && !isCancel))

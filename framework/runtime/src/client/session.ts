@@ -68,6 +68,15 @@ export class InheritedSession {
 /** The session token of a single call, of which the call replaces the part for its own partition. */
 export class CallSession {
   readonly #groups: Map<string, SessionToken>
+  /** The last result of `with`. The calls of one batch all ask for the same token. */
+  #last:
+    | {
+        readonly tag: string
+        readonly partition: Partition
+        readonly part: Uint8Array
+        readonly text: string
+      }
+    | undefined
 
   /** Throws Malformed if the token is invalid. */
   constructor(text: string) {
@@ -81,6 +90,16 @@ export class CallSession {
   /** Returns the token with one part replaced. */
   with({ logIds }: Pick<GroupDescriptor, "logIds">, partition: Partition, part: Uint8Array): string {
     const tag = groupTagOf(logIds)
+    if (
+      this.#last?.tag !== tag ||
+      this.#last.partition !== partition ||
+      Buffer.compare(this.#last.part, part) !== 0
+    )
+      this.#last = { tag, partition, part, text: this.#encodeWith(tag, partition, part) }
+    return this.#last.text
+  }
+
+  #encodeWith(tag: string, partition: Partition, part: Uint8Array): string {
     const own = new Map(this.#groups.get(tag)).set(partition, part)
     const others = [...this.#groups].filter(([other]) => other !== tag)
     // The newest part comes first, so that the limit drops the group that was used least recently.
