@@ -86,6 +86,7 @@ function describe({ groups }: Api, isOpen: boolean): string {
   return [
     "Each actor has a class and a key, and is created on first use.",
     'A value that JSON lacks is an object with one key, such as `{"$bigint":"5"}`: `$bigint`, `$date`, `$map`, `$set`, `$bytes`, `$number` or `$undefined`.',
+    "An integer that a 64-bit float cannot hold exactly is refused, even where any value is allowed. Send it as a `$bigint` or a string.",
     "Every error is a problem (RFC 9457). Its `tookEffect` says whether the command changed the actor.",
     ...(isOpen ? ["This gateway asks for no token. The header `Lockstep-Caller` names the caller."] : []),
     ...(missing.length > 0 ? [`**Incomplete:** these groups are unavailable: ${missing.join(", ")}.`] : []),
