@@ -34,7 +34,7 @@ export function runSchemathesis(
   gateway: string,
   ...flags: ReadonlyArray<string>
 ): Promise<string> {
-  const hooks = JSON.stringify(join(import.meta.dirname, "inexact-integers.py"))
+  const hooks = JSON.stringify(join(import.meta.dirname, "limits.py"))
   // An event stream has no end. Without this setting, each one is read until the request times out.
   writeFileSync(join(folder, "schemathesis.toml"), `max-stream-events = 1\nhooks = ${hooks}\n`)
   const examples = process.env["SCHEMATHESIS_EXAMPLES"] ?? (IS_THOROUGH ? "200" : "3")

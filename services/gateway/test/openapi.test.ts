@@ -59,6 +59,12 @@ it("documents an undefined result as 204", () => {
   expect(statuses).toEqual([["204"], ["200", "204"], ["200"], ["200", "204"]])
 })
 
+it("documents the refusals of the HTTP server, which any request can get", () => {
+  const { get, post } = documentFor({ A: [methodOf("m", { kind: "query" })] }).paths["/actors/A/{key}/m"]
+  for (const { responses } of [get, post])
+    expect(Object.keys(responses)).toEqual(expect.arrayContaining(["408", "431"]))
+})
+
 it("moves the definitions of a recursive schema into the components", () => {
   const tree = { $ref: "#/$defs/node", $defs: { node: { type: "array", items: { $ref: "#/$defs/node" } } } }
   const document = documentFor({

@@ -11,6 +11,7 @@ const PROBLEMS = {
   401: ["Unauthorized", "The request has no valid token."],
   403: ["Forbidden", "The caller is not allowed."],
   404: ["NotFound", "There is no such route, class, method or run."],
+  408: ["TooSlow", "The request did not arrive in time."],
   409: [
     "Conflict",
     "The actor refused the call, and `code` and `data` are its own. Or the idempotency key belongs to another call, the result of a repeated call was too large to keep, or a cursor or session token is not recognised.",
@@ -19,6 +20,7 @@ const PROBLEMS = {
   413: ["TooLarge", "The body is too large. The problem states the limit."],
   415: ["Unsupported", "The body's type or encoding is not supported."],
   429: ["RateLimited", "The caller has reached a limit. Try again after `Retry-After`."],
+  431: ["HeadersTooLarge", "The URL and headers are too large. Send long arguments in the body of a POST."],
   500: ["Failed", "The method or the gateway failed unexpectedly."],
   502: ["Diverged", "The replicas disagree."],
   503: ["Unavailable", "Too few replicas are available, or they are overloaded. See `tookEffect`."],
@@ -29,7 +31,7 @@ type Status = keyof typeof PROBLEMS
 
 /** Returns the error responses that every operation has, and those with these statuses. */
 export function problemResponsesOf(...own: ReadonlyArray<Status>): Record<string, Json> {
-  const statuses: ReadonlyArray<Status> = [400, 401, 403, 404, 409, 429, 500, 502, 503, 504, ...own]
+  const statuses: ReadonlyArray<Status> = [400, 401, 403, 404, 408, 409, 429, 431, 500, 502, 503, 504, ...own]
   return Object.fromEntries(statuses.map((status) => [status, referenceTo("responses", PROBLEMS[status][0])]))
 }
 
