@@ -17,7 +17,9 @@ const runners = new Map<string, PodRunner>()
 function onPod(pod: Pod, type: string): void {
   const { uid, deletionTimestamp, deletionGracePeriodSeconds = 0 } = pod.metadata
   if (type === "ADDED") runners.set(uid, new PodRunner(pod))
-  if (deletionTimestamp !== undefined) runners.get(uid)?.stop(deletionGracePeriodSeconds)
+  // A repeated deletion of a pod can remove its successor, which then never had a timestamp.
+  if (type === "DELETED" || deletionTimestamp !== undefined)
+    runners.get(uid)?.stop(deletionGracePeriodSeconds)
   if (type === "DELETED") runners.delete(uid)
 }
 
