@@ -211,7 +211,7 @@ describe("a web page", () => {
       const { status, headers } = await send({ origin })
       expect([origin, status, headers.has("access-control-allow-origin")]).toEqual([origin, 403, false])
     }
-    expect(await resultOf(send({ origin: "https://proxy.example", "sec-fetch-site": "same-origin" }))).toBe(1)
+    expect(await resultOf(send({ origin: "https://own.example", "sec-fetch-site": "same-origin" }))).toBe(1)
   })
 
   it('of this machine may call an open gateway that lists "loopback"', async () => {
