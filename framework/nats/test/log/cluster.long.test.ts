@@ -157,7 +157,8 @@ describe("a log on three servers", () => {
     const isReady = async () => {
       const { reads, spare } = await hostsOf(log)
       if (reads !== leader) reader.tail.reattach()
-      return reads === leader && spare !== undefined
+      // A second consumer on the same server is a rejected candidate, which the reader is about to delete.
+      return reads === leader && spare !== undefined && spare !== leader
     }
     await expect.poll(isReady, { interval: 300, timeout: 30_000 }).toBe(true)
     const dead = cluster.servers[Number(leader.slice(1))]
