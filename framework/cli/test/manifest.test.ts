@@ -1,6 +1,7 @@
 import { Query, Replicated, stateMachine } from "lockstep"
 import { describe, expect, it } from "vitest"
 import { loadClasses, findFaultToleranceGaps } from "../src/project/classes.ts"
+import { manifestOfGroup } from "../src/manifest/manifest.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { jsonSchema } from "../src/manifest/schema.ts"
 import { Project } from "./program.ts"
@@ -39,6 +40,13 @@ describe("a manifest", () => {
       port: 4222,
       routePort: 6222,
     })
+  })
+
+  it("gives each group its own voters and tags, or else the project's", () => {
+    const manifest = read(`${CLEAN}voters: 3\ntags: true\ngroups: { shop: { voters: 2, tags: false } }`)
+    expect(manifestOfGroup(manifest, "bank")).toMatchObject({ voters: 3, tags: true })
+    expect(manifestOfGroup(manifest, "shop")).toMatchObject({ voters: 2, tags: false })
+    expect(manifestOfGroup(read(CLEAN), "bank")).toMatchObject({ voters: undefined, tags: false })
   })
 
   it.each(

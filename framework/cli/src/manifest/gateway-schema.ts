@@ -1,11 +1,5 @@
 import * as z from "zod"
-import { host, name, port, sizeFrom, wholeNumber } from "./values.ts"
-
-const flag = z.preprocess(
-  (text) =>
-    /^(true|yes|on)$/i.test(String(text)) ? true : /^(false|no|off)$/i.test(String(text)) ? false : text,
-  z.boolean("must be true or false"),
-)
+import { flag, host, name, port, sizeFrom, wholeNumber } from "./values.ts"
 
 const origin = z
   .string()

@@ -34,6 +34,8 @@ export function manifestOfGroup(manifest: Manifest, name: string): Manifest {
     defaultGroup: manifest.defaultGroup ?? manifest.group,
     groups: {},
     partitions: own?.partitions ?? manifest.partitions,
+    voters: own?.voters ?? manifest.voters,
+    tags: own?.tags ?? manifest.tags,
     messaging:
       own?.messaging === undefined ? manifest.messaging : { ...manifest.messaging, ...own.messaging },
     replicas: manifest.replicas.filter((replica) => own?.replicas?.includes(replica.name) ?? true),

@@ -3,7 +3,7 @@ import * as z from "zod"
 import { RateLimitsSchema } from "./rate-limits.ts"
 import { ExistingClusterSchema } from "./existing-cluster-schema.ts"
 import { GatewaySchema } from "./gateway-schema.ts"
-import { host, line, localPath, name, parseNumber, port, sizeFrom, wholeNumber } from "./values.ts"
+import { flag, host, line, localPath, name, parseNumber, port, sizeFrom, wholeNumber } from "./values.ts"
 import { EnvSchema, SecretsSchema } from "./variables.ts"
 
 const namespace = z
@@ -79,6 +79,8 @@ function isListOfNames(value: unknown): boolean {
 
 const groupSettings = z.strictObject({
   partitions: wholeNumber(1, 256).optional().describe("Default: the manifest's `partitions`."),
+  voters: wholeNumber(1, 64).optional().describe("Default: the manifest's `voters`."),
+  tags: flag.optional().describe("Default: the manifest's `tags`."),
   replicas: z
     .array(name)
     .min(1, "must list at least one replica")
@@ -104,6 +106,10 @@ export const ManifestSchema = z.strictObject({
     .describe("Limits of messages, timers and events. Default: `lockstep apply` leaves them as they are."),
   actors: localPath.describe("Path of the module that exports `actors`, relative to the manifest's folder."),
   partitions: wholeNumber(1, 256).default(1),
+  voters: wholeNumber(1, 64)
+    .optional()
+    .describe("Number of replicas that host each partition. Default: all replicas."),
+  tags: flag.default(false).describe("Whether keys that start with the same {tag} share a partition."),
   log: z.strictObject({
     copies: z.preprocess(parseNumber, z.literal([1, 3, 5], "must be 1, 3 or 5")).default(3),
     maxBytes: size

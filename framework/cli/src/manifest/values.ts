@@ -23,6 +23,12 @@ export const localPath = line
   .overwrite((text) => text.replace(/^~(?=[\\/]|$)/, () => homedir()))
   .refine((text) => !text.startsWith("~"), "must not name another user's home with ~: write the full path")
 
+export const flag = z.preprocess(
+  (text) =>
+    /^(true|yes|on)$/i.test(String(text)) ? true : /^(false|no|off)$/i.test(String(text)) ? false : text,
+  z.boolean("must be true or false"),
+)
+
 export function wholeNumber(min: number, max: number): z.ZodType<number> {
   const error = `must be a whole number from ${min} to ${max}`
   return z.preprocess(parseNumber, z.int(error).min(min, error).max(max, error))
