@@ -33,7 +33,11 @@ export { recordFirstReplicaStart } from "./group/first-start.ts"
 export {
   createGroup,
   describeGroup,
+  foundersOf,
   type GroupDescriptor,
+  type GroupPlacement,
+  placedVotersOf,
+  recordPlacement,
   GroupMismatch,
   type GroupPurpose,
   IncompleteGroup,

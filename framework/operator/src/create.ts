@@ -1,4 +1,4 @@
-import type { ActorClass } from "@lockstep/actor"
+import { type ActorClass, defineActor } from "@lockstep/actor"
 import { GroupName } from "@lockstep/core"
 import {
   type AcceptedRisk,
@@ -9,7 +9,9 @@ import {
   type LogSettings,
   openConnection,
 } from "@lockstep/nats"
+import type { ReplicationMode } from "@lockstep/replication"
 import { CHECKPOINT_EVERY_BATCHES, parseReplicaIds, purposeOf } from "@lockstep/runtime"
+import { firstPlacementOf, type ReplicaLocation } from "./placement/pool.ts"
 
 /** Options for {@link createGroup}. */
 export interface CreateGroupOptions extends Omit<ConnectionOptions, "name"> {
@@ -30,6 +32,13 @@ export interface CreateGroupOptions extends Omit<ConnectionOptions, "name"> {
    * Default: 1.
    */
   readonly partitions?: number
+  /**
+   * Number of replicas that host each partition, for `stateMachine` and `primaryBackup`. Needs `actors`. Call
+   * `placeGroup()` to change it, or the replicas, later. Default: every replica hosts every partition.
+   */
+  readonly voters?: number
+  /** With `voters`: where each replica runs, by its name. Default: each has a host and a zone of its own. */
+  readonly locations?: Readonly<Record<string, ReplicaLocation>>
   /**
    * Number of batches between checkpoints. Replicas checkpoint sooner after 250,000 commands, or after an
    * eighth of the log's capacity in bytes (at most 128 MiB). Cannot be changed later. Default: 10,000.
@@ -81,6 +90,11 @@ export async function createGroup(options: CreateGroupOptions): Promise<CreatedG
   const { group = "main", partitions = 1, log, environment = "production", accept = [] } = options
   const { checkpointEveryBatches = CHECKPOINT_EVERY_BATCHES } = options
   const replicas = parseReplicaIds(options.replicas)
+  const { voters, locations, actors = [] } = options
+  const placement =
+    voters === undefined
+      ? undefined
+      : firstPlacementOf({ replicas, locations, voters, mode: strictestModeOf(actors) }, partitions)
   const connection = await openConnection({ ...options, name: "lockstep-create-group" })
   try {
     const authority = options.signed === true ? connection.key?.issued?.authority : undefined
@@ -98,7 +112,8 @@ export async function createGroup(options: CreateGroupOptions): Promise<CreatedG
       environment,
       accept,
       authority,
-      createdFor: purposeOf(options.actors ?? []),
+      createdFor: purposeOf(actors),
+      placement,
       adjustment: {
         how: "grow",
         wanted: { ...log, checkpointEveryBatches: options.checkpointEveryBatches },
@@ -111,4 +126,14 @@ export async function createGroup(options: CreateGroupOptions): Promise<CreatedG
   } finally {
     await connection.close()
   }
+}
+
+function strictestModeOf(actors: ReadonlyArray<ActorClass>): ReplicationMode {
+  const modes = actors.map((one) => defineActor(one).mode as ReplicationMode) // a host rejects any other mode
+  const [mode] = modes.toSorted((a, b) => b.quorum - a.quorum || b.replicas - a.replicas)
+  if (mode === undefined)
+    throw new TypeError(
+      "`voters` needs `actors`, whose mode decides where a partition may be placed. Nothing was changed.",
+    )
+  return mode
 }

@@ -36,6 +36,7 @@ export {
   type OutboxChangeSource,
   readOutboxes,
 } from "./messaging/outbox.ts"
+export { firstPlacementOf, type Pool, type ReplicaLocation } from "./placement/pool.ts"
 export type { RunChange } from "./run-change.ts"
 export { changeRuns, type ChangeRunsOptions } from "./runs/change-runs.ts"
 export { abandonBuild, type AbandonBuildOptions } from "./upgrade/abandon-build.ts"

@@ -222,3 +222,19 @@ export {
 } from "./protocol/stuck.ts"
 export { ExecutionGate } from "./modes/state-machine/execution-gate.ts"
 export { ReadAhead } from "./modes/state-machine/read-ahead.ts"
+export {
+  hostingOf,
+  type MoveProgress,
+  moveProgressOf,
+  type MoveStep,
+  type MoveView,
+  nextMoveStep,
+} from "./placement/move.ts"
+export {
+  placementObstacleOf,
+  type PlacementRules,
+  placementRulesOf,
+  planPlacement,
+  type PoolMember,
+} from "./placement/planner.ts"
+export { planPrimaries } from "./placement/primaries.ts"

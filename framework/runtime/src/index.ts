@@ -82,7 +82,7 @@ export type {
   OutboxAnswers,
   OutboxQuery,
 } from "./reports/outbox-query.ts"
-export type { PartitionReport, ReplicaReport } from "./reports/replica-report.ts"
+export { type PartitionReport, partitionReportIn, type ReplicaReport } from "./reports/replica-report.ts"
 export { DEV_SERVER_NAME, resolveDefaultGroup } from "./telemetry/traces/dev-server.ts"
 export {
   type NonOpenTelemetrySpan,

@@ -1,5 +1,5 @@
 import { randomUUID } from "node:crypto"
-import { type GroupName, Partition, type ReplicaId, type Roster, SEMANTICS_VERSION } from "@lockstep/core"
+import { type GroupName, Partition, ReplicaId, type Roster, SEMANTICS_VERSION } from "@lockstep/core"
 import type { StreamInfo } from "@nats-io/jetstream"
 import { type LogSettingsReconcileOptions, reconcileLogSettings } from "./adjust.ts"
 import type { Connection } from "../connection/connection.ts"
@@ -23,6 +23,7 @@ import {
 import { type LogOrigin, originMetadataOf, REPLACING_LOG_PREFIX } from "./seed.ts"
 import { logIdentityMetadata, parseLogIdentity } from "../auth/signed-log.ts"
 import { addStream, callJetStreamWithRetries, readStreamInfo } from "../log/stream.ts"
+import { updateStream } from "../log/stream-update.ts"
 import { streamName } from "../log/subjects.ts"
 
 /**
@@ -61,6 +62,24 @@ export interface GroupDescriptor {
   readonly checkpointEveryBytes: number
   /** What the group was created to host. Undefined if its creator named no classes. */
   readonly createdFor?: GroupPurpose
+  /** Present if each replica hosts only the partitions whose rosters list it. */
+  readonly placement?: GroupPlacement
+}
+
+/** The settings of a group whose partitions are placed on a pool of replicas. */
+export interface GroupPlacement {
+  /** The number of voters that each partition should have. */
+  readonly voters: number
+  /** The voters that each partition was created with. */
+  readonly founders: ReadonlyArray<ReadonlyArray<ReplicaId>>
+}
+
+/** Returns the voters of a partition's first roster. */
+export function foundersOf(
+  { placement, replicas }: Pick<GroupDescriptor, "placement" | "replicas">,
+  partition: number,
+): ReadonlyArray<ReplicaId> {
+  return placement?.founders[partition] ?? replicas
 }
 
 /** The mode and the classes that a group was created for. Callers and replicas find a class's group by it. */
@@ -160,11 +179,13 @@ export async function createGroup(
     readonly adjustment?: LogSettingsReconcileOptions
     /** Recorded in a new group. An existing group keeps its record. */
     readonly createdFor?: GroupPurpose | undefined
+    /** Recorded in a new group. An existing group keeps its placement. */
+    readonly placement?: GroupPlacement | undefined
     /** For each partition, how its new log replaces a lost one. */
     readonly origins?: ReadonlyArray<LogOrigin> | undefined
   },
 ): Promise<GroupDescriptor> {
-  const { group, replicas, partitions, log, adjustment } = options
+  const { group, replicas, partitions, log, adjustment, placement } = options
   checkCounts(options)
   checkLogSizes(log)
   let { authority } = options
@@ -175,7 +196,9 @@ export async function createGroup(
         logId: idPrefix + randomUUID(),
         ...(authority !== undefined && { authority }),
       }),
-      [INITIAL_REPLICAS_METADATA_KEY]: replicas.join(","),
+      [INITIAL_REPLICAS_METADATA_KEY]: (placement?.founders[index] ?? replicas).join(","),
+      ...(placement &&
+        index === 0 && { [META.voters]: String(placement.voters), [META.pool]: replicas.join(",") }),
       [START_MARKERS_ENABLED_METADATA_KEY]: "1",
       [META.semantics]: String(SEMANTICS_VERSION),
       [META.partitions]: String(partitions),
@@ -228,12 +251,23 @@ function checkCounts({ partitions, checkpointEveryBatches }: RequestedGroup): vo
  * those that the group was created with. The check ignores membership changes made since then, because
  * startup scripts keep passing the original list of replicas.
  */
-function checkSameGroup(log: StreamInfo, { group, replicas, partitions, authority }: RequestedGroup): void {
+function checkSameGroup(
+  log: StreamInfo,
+  { group, replicas, partitions, authority, placement }: RequestedGroup,
+): void {
   const metadata = log.config.metadata ?? {}
   const compare = (what: string, is: string, wanted: string): void => {
     if (is !== wanted) throw new GroupMismatch(group, what, is, wanted)
   }
-  compare("replicas", metadata[INITIAL_REPLICAS_METADATA_KEY] ?? "", replicas.join(","))
+  compare("replicas", poolOf(metadata).join(","), replicas.join(","))
+  if (placement !== undefined && !(META.voters in metadata))
+    throw new GroupMismatch(
+      group,
+      "voters",
+      "unset",
+      String(placement.voters),
+      "call placeGroup() to place the partitions of an existing group",
+    )
   compare("partitions", metadata[META.partitions] ?? "", String(partitions))
   if (authority !== undefined) checkAuthority(group, log, authority)
 }
@@ -273,15 +307,17 @@ export async function describeGroup(
   const createdFor = purposeFromMetadata(metadata)
   const logIds = [logId]
   const rosters = [rosterFromMetadata(metadata)]
+  const founders = [initialReplicasOf(metadata)]
   for (let index = 1; index < partitions; index++) {
     const log = await awaitLog(connection, group, Partition(index), options)
     checkAuthority(group, log, signed.authority)
     logIds.push(parseLogIdentity(log.config.metadata).logId)
     rosters.push(rosterFromMetadata(log.config.metadata))
+    founders.push(initialReplicasOf(log.config.metadata))
   }
   return Object.freeze({
     group,
-    replicas: initialReplicasOf(metadata),
+    replicas: poolOf(metadata),
     rosters,
     partitions,
     logIds,
@@ -291,7 +327,25 @@ export async function describeGroup(
     checkpointEveryBatches: Number(metadata[META.checkpoints]),
     checkpointEveryBytes: Number(metadata[META.checkpointBytes] ?? Number.POSITIVE_INFINITY),
     ...(createdFor && { createdFor }),
+    ...(META.voters in metadata && { placement: { voters: Number(metadata[META.voters]), founders } }),
   })
+}
+
+/** Records the number of voters per partition, which makes the group a placed one. Rejects with LogUnavailable. */
+export function recordPlacement(connection: Connection, group: GroupName, voters: number): Promise<void> {
+  return updateStream(connection, streamName(group, Partition(0)), ({ metadata }) => ({
+    metadata: { ...metadata, [META.voters]: String(voters) },
+  }))
+}
+
+/** Reads the number of voters per partition from the metadata of a group's first stream, if the group is placed. */
+export function placedVotersOf(metadata: Readonly<Record<string, string>> = {}): number | undefined {
+  return META.voters in metadata ? Number(metadata[META.voters]) : undefined
+}
+
+/** Reads the replicas that a group was created with from the metadata of its first stream. */
+function poolOf(metadata: Readonly<Record<string, string>>): ReadonlyArray<ReplicaId> {
+  return metadata[META.pool]?.split(",").map(ReplicaId) ?? initialReplicasOf(metadata)
 }
 
 /** Reads what a group was created for from the metadata of one of its streams. */
@@ -336,6 +390,8 @@ const META = {
   partitions: "lockstep.partitions",
   checkpoints: "lockstep.checkpoint_every_batches",
   checkpointBytes: "lockstep.checkpoint_every_bytes",
+  voters: "lockstep.voters",
+  pool: "lockstep.pool",
   mode: "lockstep.mode",
   settings: "lockstep.mode_settings",
   classes: "lockstep.classes",

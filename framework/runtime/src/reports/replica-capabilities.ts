@@ -9,6 +9,8 @@ const REPLICA_CAPABILITIES = {
   BuildCutover: ({ partitions }) => partitions.every(({ build }) => build !== undefined),
   /** Since 0.2.0, like `RunActions`. Earlier replicas take the operator's imports and edits for forgeries. */
   OperatorCalls: ({ actsOnRuns }) => actsOnRuns === true,
+  /** Since 0.2.0. Earlier replicas host every partition. */
+  Placement: ({ followsPlacement }) => followsPlacement === true,
   /** Since 0.1.0. A partition whose log is lost reports nothing about itself. */
   RateLimits: ({ partitions }) =>
     partitions.every((one) => one.rateLimits !== undefined || one.lostLog !== undefined),

@@ -65,7 +65,7 @@ export interface ReplicaReport {
    * (`drain()`), in milliseconds.
    */
   readonly drainMs: number
-  /** The status of each partition. */
+  /** The status of each partition that the replica hosts, in ascending order. */
   readonly partitions: ReadonlyArray<PartitionReport>
   /** The versions and fields of the replica's classes. Absent before 0.1.0. */
   readonly shapes?: ReadonlyArray<ClassShape>
@@ -77,6 +77,8 @@ export interface ReplicaReport {
   readonly followsRosters?: true
   /** Whether the replica can read an operator's actions on runs. Absent before 0.2.0. */
   readonly actsOnRuns?: true
+  /** Whether the replica can take part in a placed group. Absent before 0.2.0. */
+  readonly followsPlacement?: true
   /** The version of each of the replica's workflows, by `Class.method`. Absent before 0.1.0. */
   readonly workflows?: Readonly<Record<string, number>>
   /** Subjects of channels that the servers have forbidden the replica to use since it started. Absent if none. */
@@ -85,6 +87,14 @@ export interface ReplicaReport {
 
 /** The part of a {@link ReplicaReport} that describes one partition. */
 export type PartitionReport = Readonly<ReturnType<typeof partitionReportOf>>
+
+/** Returns what a report says about one partition. Undefined if the replica does not host it. */
+export function partitionReportIn(
+  report: Pick<ReplicaReport, "partitions"> | undefined,
+  partition: number,
+): PartitionReport | undefined {
+  return report?.partitions.find((one) => one.partition === partition)
+}
 
 export function partitionReportOf(
   status: HostStatus,
