@@ -20,6 +20,7 @@ export {
 } from "./checkers/models.ts"
 export { checkTail } from "./checkers/tail.ts"
 export { generateScenario, SIMULATED_MODES } from "./modes/index.ts"
+export { measureTraffic, type Traffic, trafficBeyond } from "./modes/state-machine/traffic.ts"
 export { runScenario, runSeed, type SimulationResult, workloadNamed } from "./runner/run.ts"
 export { shrinkScenario } from "./runner/shrink.ts"
 export { Totals } from "./runner/totals.ts"
