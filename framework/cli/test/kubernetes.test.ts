@@ -160,6 +160,35 @@ describe("the Kubernetes objects", () => {
   })
 })
 
+describe("workers", () => {
+  const pool = (workers: number) =>
+    numbered("r", [0, 1, 2]).map(({ name, host }) => ({ name, host, workers }))
+
+  it("get one StatefulSet for each index, under one disruption budget", async () => {
+    const { documents, object } = await renderWith({ voters: 3, replicas: pool(3) })
+    const sets = documents("group.yaml").filter(({ kind }) => kind === "StatefulSet")
+    expect(sets.map(({ metadata, spec }) => `${metadata.name} ${spec.replicas}`)).toEqual([
+      "bank-replica 3",
+      "bank-worker-1 3",
+      "bank-worker-2 3",
+    ])
+    expect(sets[2].spec.template.spec.containers[0].env).toContainEqual({
+      name: "LOCKSTEP_REPLICA",
+      value: "r$(POD_INDEX)-2",
+    })
+    expect(object("PodDisruptionBudget").spec.selector.matchExpressions[0].values).toEqual([
+      "bank-replica",
+      "bank-worker",
+    ])
+    expect(JSON.stringify(documents("group.yaml").at(-1).spec.ingress)).toContain("bank-worker")
+  })
+
+  it("are refused if the replicas have different numbers of them", async () => {
+    const replicas = [...pool(2), ...numbered("r", [3])]
+    await expect(renderWith({ voters: 3, replicas })).rejects.toThrow("the same number of workers")
+  })
+})
+
 describe("a server's volume", () => {
   it.each([
     [{ bank: {}, "bank-state-machine": {} }, 1],

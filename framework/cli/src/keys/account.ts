@@ -1,5 +1,8 @@
 import * as z from "zod"
 
+/** The account of the project that renders the servers. */
+export const OWN_ACCOUNT = "LOCKSTEP"
+
 /** The subject on which processes ask for the servers' settings, and the system subject that answers. */
 export const SETTINGS = { asked: "lockstep.settings", served: "$SYS.REQ.SERVER.PING.JSZ" }
 /** The export that the system account needs for {@link SETTINGS}. */

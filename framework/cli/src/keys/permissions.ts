@@ -1,15 +1,18 @@
 import { Partition, GroupName } from "@lockstep/core"
 import { inboxPrefixOf, streamName } from "@lockstep/nats"
+import { managesServers } from "../manifest/existing-cluster.ts"
 import { linkedGroupsOf } from "../manifest/links.ts"
 import {
   groupNamesOf,
+  hasPlacedGroup,
   type KeyHolder,
   keyFilePathOf,
   type Manifest,
   manifestOfGroup,
 } from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
-import { type Account, accountConfigOf, SETTINGS, SETTINGS_EXPORT } from "./account.ts"
+import { firstWorkersOf } from "../manifest/workers.ts"
+import { type Account, accountConfigOf, OWN_ACCOUNT, SETTINGS, SETTINGS_EXPORT } from "./account.ts"
 import { missingKeyFailure } from "./files.ts"
 import { readGuestAccounts } from "./guests.ts"
 import { keyListMetadataOf } from "./key-list.ts"
@@ -34,6 +37,8 @@ export const SURGE_HOLDER = `replica-${SURGE_NAME}` as const
 const GATE_NAME = "gate"
 const SYSTEM_ACCOUNT = "SYS"
 const API = "$JS.API."
+/** Followed by a stream's name, the subject that changes the stream's leader. */
+export const STEP_DOWN_API = `${API}STREAM.LEADER.STEPDOWN`
 /** Not limited to the project's logs, so that a process can find out that a group does not exist. */
 const DESCRIBE = [`${API}STREAM.INFO.*`, `${API}STREAM.NAMES`]
 
@@ -80,7 +85,7 @@ export function accountOf(manifest: Manifest): Account {
   })
   return {
     format: 1,
-    account: existingCluster === undefined ? "LOCKSTEP" : (existingCluster.account ?? `LOCKSTEP_${group}`),
+    account: existingCluster === undefined ? OWN_ACCOUNT : (existingCluster.account ?? `LOCKSTEP_${group}`),
     login,
     importsSettings: existingCluster?.accept.includes("unverified-sync-interval") !== true,
     users,
@@ -89,7 +94,7 @@ export function accountOf(manifest: Manifest): Account {
 
 /** Returns the holders that the manifest names: the operator, the replicas and the callers. */
 export function listedHoldersOf({ replicas, callers, placeOf }: Manifest): ReadonlyArray<KeyHolder> {
-  const gate = replicas.findIndex(({ name }) => name === GATE_NAME)
+  const gate = firstWorkersOf({ replicas }).findIndex(({ name }) => name === GATE_NAME)
   if (gate >= 0)
     throwIfManifestErrors([
       `${placeOf("replicas", gate, "name")}: the replica name "${GATE_NAME}" is reserved for lockstep upgrade`,
@@ -118,12 +123,18 @@ export function hasSurgeKey(manifest: Manifest): boolean {
 export function natsPermissionsOf(manifest: Manifest): ReadonlyMap<KeyHolder, Permissions> {
   const groups = groupNamesOf(manifest).map((name) => manifestOfGroup(manifest, name))
   const surge = hasSurgeKey(manifest) ? [SURGE_HOLDER] : []
+  const readersOfAll = new Set(readersOfAllStreams(manifest, groups))
+  const readableStreamsOf = (group: Manifest, holder: KeyHolder): ReadonlyArray<string> =>
+    readersOfAll.has(holder) ? ["*"] : streamsOf(group)
   const permissionsIn = (group: Manifest, holder: KeyHolder): ReadonlyArray<Permissions> => {
     const name = holder.slice(holder.indexOf("-") + 1)
-    if (holder === "operator") return [operatorPermissions(group)]
+    if (holder === "operator")
+      return [operatorPermissions(group), readPermissions(readableStreamsOf(group, holder))]
     if (holder.startsWith("caller-")) return [callerPermissions(group, name)]
     const isMember = surge.some((one) => one === holder) || group.replicas.some((one) => one.name === name)
-    return isMember ? [replicaPermissions(group, name)] : []
+    return isMember
+      ? [replicaPermissions(group, name), readPermissions(readableStreamsOf(group, holder))]
+      : []
   }
   return new Map(
     [...listedHoldersOf(manifest), ...surge].map((holder) => {
@@ -133,6 +144,24 @@ export function natsPermissionsOf(manifest: Manifest): ReadonlyMap<KeyHolder, Pe
       return [holder, { publish: withDomain(manifest, [...new Set(publish)]), subscribe }]
     }),
   )
+}
+
+/**
+ * Returns the holders that read the logs through a wildcard, because a list for each worker of a placed group would
+ * take megabytes. The wildcard gives no host a further log: the account must be the project's own, and the host must
+ * belong to every group.
+ */
+function readersOfAllStreams(manifest: Manifest, groups: ReadonlyArray<Manifest>): ReadonlyArray<KeyHolder> {
+  if (manifest.existingCluster?.account !== undefined || !hasPlacedGroup(manifest)) return []
+  const members = groups.map(({ replicas }) => new Set(replicas.map(({ name }) => name)))
+  const inAll = manifest.replicas.filter(({ name, firstWorker = name }) =>
+    members.every((names) => names.has(firstWorker)),
+  )
+  return [
+    "operator",
+    ...(isSurgeNameFree(manifest) ? [SURGE_HOLDER] : []),
+    ...inAll.map(({ name }) => `replica-${name}` as const),
+  ]
 }
 
 /**
@@ -158,13 +187,13 @@ function streamsOf({ group, partitions }: Manifest): ReadonlyArray<string> {
   return [...logs, `SEED_${group}`]
 }
 
-/** Returns the subjects for reading the group's logs and the servers' settings. */
-function readSubjectsOf(manifest: Manifest): ReadonlyArray<string> {
-  const consumers = streamsOf(manifest).flatMap((stream) =>
+/** Returns the permissions for reading these streams and the servers' settings. */
+function readPermissions(streams: ReadonlyArray<string>): Permissions {
+  const consumers = streams.flatMap((stream) =>
     ["CREATE", "DELETE"].map((verb) => `${API}CONSUMER.${verb}.${stream}.*`),
   )
   // The tokens of a flow control subject depend on the server's version, flags and domain.
-  return [...consumers, "$JS.FC.>", SETTINGS.asked]
+  return { publish: [...consumers, "$JS.FC.>", SETTINGS.asked], subscribe: [] }
 }
 
 /**
@@ -183,7 +212,7 @@ function operatorPermissions(manifest: Manifest): Permissions {
       ...streamsOf(manifest).flatMap((stream) =>
         ["CREATE", "UPDATE", "PURGE", "DELETE", "MSG.GET"].map((verb) => `${API}STREAM.${verb}.${stream}`),
       ),
-      ...readSubjectsOf(manifest),
+      ...(managesServers(manifest) ? [`${STEP_DOWN_API}.*`] : []),
     ],
     subscribe: [
       `peer.${group}.*.*`,
@@ -215,7 +244,6 @@ function replicaPermissions(manifest: Manifest, name: string): Permissions {
       `transfer.${group}.*.*.${name}`,
       `status.${group}.${name}`,
       ...[group, ...linkedGroupsOf(manifest, group)].map((to) => `channel.${to}.*.${group}.*.${name}`),
-      ...readSubjectsOf(manifest),
     ],
     subscribe: [
       `ask.${group}`,

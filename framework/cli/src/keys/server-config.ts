@@ -33,6 +33,7 @@ export function serverConfig(manifest: Manifest, server: ManifestServer, paths: 
   }
   const config = {
     server_name: server.name,
+    server_tags: [server.name], // a move of a log can name its target only by a tag
     host,
     port: server.port,
     client_advertise: address(server.port),

@@ -1,6 +1,6 @@
 import type { Manifest } from "./manifest.ts"
 
-export type Role = "nats" | "replica" | "operator" | "gateway" | "backup" | "secrets"
+export type Role = "nats" | "replica" | "worker" | "operator" | "gateway" | "backup" | "secrets"
 
 export function resourceNameOf({ group }: Manifest, role: Role): string {
   return `${group}-${role}`

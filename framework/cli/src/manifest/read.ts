@@ -9,6 +9,7 @@ import { findGatewayErrors } from "./gateway.ts"
 import type { Manifest } from "./manifest.ts"
 import { findRateLimitErrors } from "./rate-limits.ts"
 import { jsonSchema, ManifestSchema } from "./schema.ts"
+import { expandWorkers, findWorkerErrors, firstWorkersOf } from "./workers.ts"
 
 const BYTES_MAX = 256 * 1024
 
@@ -41,7 +42,13 @@ export function readManifest(file: string): Manifest {
         ({ path, message }) => `${placeOf(...path)}: ${path.join(".") || "the manifest"} ${message}`,
       ),
     )
-  const manifest = { ...data, folder: dirname(resolve(file)), placeOf }
+  const manifest = {
+    ...data,
+    replicas: expandWorkers(data.replicas),
+    folder: dirname(resolve(file)),
+    placeOf,
+  }
+  throwIfManifestErrors([...findWorkerErrors(manifest)])
   throwIfManifestErrors([
     ...findInconsistencies(manifest),
     ...findUnknownReplicas(manifest),
@@ -165,7 +172,7 @@ function* findInconsistencies(manifest: Manifest): Generator<string> {
 
 /** Yields an error message for each replica that a group names but the manifest does not list. */
 function* findUnknownReplicas({ groups, replicas, placeOf }: Manifest): Generator<string> {
-  const names = replicas.map(({ name }) => name)
+  const names = firstWorkersOf({ replicas }).map(({ name }) => name)
   for (const [group, settings] of Object.entries(groups))
     for (const [i, name] of (settings.replicas ?? []).entries())
       if (!names.includes(name))

@@ -26,7 +26,12 @@ const replica = z.strictObject({
   name,
   host,
   zone: zone.optional(),
-  healthPort: port.optional().describe("Port of the /live, /ready and /status endpoints."),
+  healthPort: port
+    .optional()
+    .describe("Port of the /live, /ready and /status endpoints. Further workers use the next ports."),
+  workers: wholeNumber(1, 256)
+    .optional()
+    .describe("Number of replica processes on this host. Needs `voters`. Default: 1."),
 })
 
 const GROUP_NAME = /^[A-Za-z0-9][\w-]{0,63}$/
@@ -122,7 +127,7 @@ export const ManifestSchema = z.strictObject({
   replicas: z
     .array(replica)
     .min(1, "must list at least one replica")
-    .max(64, "must list at most 64 replicas"),
+    .max(1024, "must list at most 1024 replicas"),
   data: line
     .refine(
       (text) => !text.startsWith("~"),

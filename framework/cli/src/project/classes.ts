@@ -1,9 +1,20 @@
 import { type ActorClass, defineActor } from "@lockstep/actor"
+import { ReplicaId } from "@lockstep/core"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
-import type { ReplicationMode } from "@lockstep/replication"
+import { placementObstacleOf, placementRulesOf, type ReplicationMode } from "@lockstep/replication"
 import { guardProcess } from "lockstep"
 import { importActors } from "../bundle/release.ts"
-import { type Manifest, type ManifestReplica, type ManifestServer, zoneOf } from "../manifest/manifest.ts"
+import {
+  copiesPerZoneMaxOf,
+  type Manifest,
+  type ManifestReplica,
+  type ManifestServer,
+  zoneOf,
+} from "../manifest/manifest.ts"
+import { firstWorkersOf } from "../manifest/workers.ts"
+
+/** The size of the largest roster. */
+const UNPLACED_REPLICAS_MAX = 64
 
 /** The actor classes exported by the manifest's `actors` module. */
 export interface LoadedClasses {
@@ -42,37 +53,63 @@ export function describeClasses(actors: ReadonlyArray<ActorClass>): LoadedClasse
  * Checks that the deployment can tolerate as many faults as each actor class declares. Returns one message
  * per shortfall: too few replicas, too few log copies, or too many of either in one zone.
  */
-export function findFaultToleranceGaps(
-  { replicas, log, existingCluster, placeOf }: Manifest,
-  { actors }: LoadedClasses,
-): ReadonlyArray<string> {
+export function findFaultToleranceGaps(manifest: Manifest, { actors }: LoadedClasses): ReadonlyArray<string> {
+  const { voters } = manifest
   return actors.flatMap((actorClass) => {
-    const [{ name }, mode] = [actorClass, modeOf(actorClass)]
-    const faults = faultsOf(mode)
-    // with voting, replicas may be lost as long as a quorum remains
-    const spare = mode.traits.decides === "votes" ? replicas.length - mode.quorum : faults
-    const [crowded, crowdedLog] = [largestZone(replicas), largestZone(log.servers)]
-    const copies = Math.min(2 * faults + 1, mode.traits.decides === "votes" ? 5 : 3)
-    const found: Array<string> = []
-    if (replicas.length < mode.replicas)
-      found.push(
-        `${placeOf("replicas")}: ${name} needs ${mode.replicas} replicas, but the manifest lists ${replicas.length}`,
-      )
-    else if (faults > 0 && crowded.size > spare)
-      found.push(
-        `${placeOf("replicas")}: zone ${crowded.zone} holds ${crowded.size} replicas, but class ${name} survives the loss of only ${spare}: spread the replicas over more zones`,
-      )
-    if (!mode.uses.includes("log") || faults === 0) return found
-    if (log.copies < copies)
-      found.push(
-        `${placeOf("log", "copies")}: class ${name} needs ${copies} log copies for the fault tolerance that its replication mode declares, but the manifest specifies ${log.copies}`,
-      )
-    else if (existingCluster === undefined && 2 * crowdedLog.size >= log.copies)
-      found.push(
-        `${placeOf("log", "servers")}: zone ${crowdedLog.zone} may hold ${crowdedLog.size} of the log's ${log.copies} copies, so losing that zone would make class ${name} unavailable: spread the servers over more zones`,
-      )
-    return found
+    const ofReplicas =
+      voters !== undefined && isPlaceable(actorClass)
+        ? findPoolGap(manifest, actorClass, voters)
+        : findReplicaGap(manifest, actorClass)
+    return [ofReplicas, findLogGap(manifest, actorClass)].filter((gap) => gap !== undefined)
   })
+}
+
+/** Whether `voters` applies to the class's mode. */
+export function isPlaceable(actorClass: ActorClass): boolean {
+  return ["state-machine", "primary-backup"].includes(modeOf(actorClass).kind)
+}
+
+function findPoolGap(
+  { replicas, placeOf }: Manifest,
+  actorClass: ActorClass,
+  voters: number,
+): string | undefined {
+  const [{ name }, mode] = [actorClass, modeOf(actorClass)]
+  if (voters < mode.replicas)
+    return `${placeOf("voters")}: ${name} needs ${mode.replicas} voters for each partition, but the manifest sets ${voters}`
+  const pool = replicas.map((one) => ({ name: ReplicaId(one.name), host: one.host, zone: zoneOf(one) }))
+  const obstacle = placementObstacleOf(pool, placementRulesOf(mode, voters))
+  return obstacle && `${placeOf("replicas")}: class ${name} cannot be placed, because ${obstacle}`
+}
+
+/** Checks a group without placement, in which every replica hosts every partition. */
+function findReplicaGap(manifest: Manifest, actorClass: ActorClass): string | undefined {
+  const [{ name }, mode] = [actorClass, modeOf(actorClass)]
+  const [replicas, faults, place] = [firstWorkersOf(manifest), faultsOf(mode), manifest.placeOf("replicas")]
+  if (replicas.length < mode.replicas)
+    return `${place}: ${name} needs ${mode.replicas} replicas, but the manifest lists ${replicas.length}`
+  if (replicas.length > UNPLACED_REPLICAS_MAX)
+    return `${place}: group ${manifest.group} has ${replicas.length} replicas, but a group without voters may have at most ${UNPLACED_REPLICAS_MAX}: ${isPlaceable(actorClass) ? "set voters, or " : ""}list fewer in groups.${manifest.group}.replicas`
+  // with voting, replicas may be lost as long as a quorum remains
+  const spare = mode.traits.decides === "votes" ? replicas.length - mode.quorum : faults
+  const { zone, size } = largestZone(replicas)
+  if (faults === 0 || size <= spare) return undefined
+  return `${place}: zone ${zone} holds ${size} replicas, but class ${name} survives the loss of only ${spare}: spread the replicas over more zones`
+}
+
+function findLogGap({ log, existingCluster, placeOf }: Manifest, actorClass: ActorClass): string | undefined {
+  const [{ name }, mode] = [actorClass, modeOf(actorClass)]
+  const faults = faultsOf(mode)
+  if (!mode.uses.includes("log") || faults === 0) return undefined
+  const copies = Math.min(2 * faults + 1, mode.traits.decides === "votes" ? 5 : 3)
+  if (log.copies < copies)
+    return `${placeOf("log", "copies")}: class ${name} needs ${copies} log copies for the fault tolerance that its replication mode declares, but the manifest specifies ${log.copies}`
+  if (existingCluster !== undefined) return undefined
+  const [{ zone, size }, held] = [largestZone(log.servers), copiesPerZoneMaxOf(log.servers, log.copies)]
+  if (2 * held >= log.copies)
+    return `${placeOf("log", "servers")}: zone ${zone} may hold ${held} of the log's ${log.copies} copies, so losing that zone would make class ${name} unavailable: spread the servers over more zones`
+  if (2 * size < log.servers.length) return undefined
+  return `${placeOf("log", "servers")}: zone ${zone} holds ${size} of the ${log.servers.length} servers, but JetStream needs a majority of all servers, so losing that zone would make class ${name} unavailable: add servers to the other zones`
 }
 
 /** Returns how many replicas can be lost without losing an acknowledged write. */

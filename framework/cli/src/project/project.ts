@@ -1,10 +1,17 @@
 import type { ActorClass } from "@lockstep/actor"
 import type { Connection } from "@lockstep/nats"
 import { assignGroups, possibleGroupsOf } from "@lockstep/runtime"
-import { describeClasses, findFaultToleranceGaps, type LoadedClasses, loadClasses } from "./classes.ts"
+import {
+  describeClasses,
+  findFaultToleranceGaps,
+  isPlaceable,
+  type LoadedClasses,
+  loadClasses,
+} from "./classes.ts"
 import { findLinkErrors, resolveLinks } from "../manifest/links.ts"
 import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
+import { firstWorkersOf, hasWorkers } from "../manifest/workers.ts"
 
 /** A manifest together with its classes, which may belong to several groups. */
 export interface Project {
@@ -30,7 +37,8 @@ export async function loadProject(manifest: Manifest): Promise<Project> {
 
 /** Like {@link loadProject}, for classes that are already loaded. */
 export function projectOf(manifest: Manifest, actors: ReadonlyArray<ActorClass>): Project {
-  const names = [...possibleGroupsOf(actors, manifest.group).keys()]
+  const possible = possibleGroupsOf(actors, manifest.group)
+  const names = [...possible.keys()]
   throwIfManifestErrors(
     Object.keys(manifest.groups)
       .filter((name) => !names.includes(name) && !name.startsWith(`${manifest.group}-`))
@@ -41,7 +49,15 @@ export function projectOf(manifest: Manifest, actors: ReadonlyArray<ActorClass>)
   )
   throwIfManifestErrors([...findLinkErrors(manifest, actors)])
   const groups = { ...Object.fromEntries(names.map((name) => [name, {}])), ...manifest.groups }
-  return { manifest: { ...manifest, groups, links: resolveLinks(manifest, actors) }, actors }
+  const unplacedGroups = [manifest.group, ...names].filter(
+    (name) => possible.get(name)?.some(isPlaceable) !== true,
+  )
+  throwIfManifestErrors(
+    names
+      .filter((name) => unplacedGroups.includes(name))
+      .flatMap((name) => findMisplacedVoters(manifest, name)),
+  )
+  return { manifest: { ...manifest, groups, unplacedGroups, links: resolveLinks(manifest, actors) }, actors }
 }
 
 /**
@@ -50,12 +66,24 @@ export function projectOf(manifest: Manifest, actors: ReadonlyArray<ActorClass>)
  */
 export function findProjectGaps({ manifest, actors }: Project): ReadonlyArray<string> {
   const possible = [...possibleGroupsOf(actors, manifest.group)]
-  return actors.flatMap((actorClass) => {
+  const ofClasses = actors.flatMap((actorClass) => {
     const gaps = possible
       .filter(([, classes]) => classes.includes(actorClass))
       .map(([name]) => findFaultToleranceGaps(manifestOfGroup(manifest, name), describeClasses([actorClass])))
     return gaps.some(({ length }) => length === 0) ? [] : (gaps[0] ?? [])
   })
+  return [...new Set(ofClasses), ...findIdleWorkers(manifest)]
+}
+
+/** Returns one message for each replica whose further workers belong to no group. */
+function findIdleWorkers(manifest: Manifest): ReadonlyArray<string> {
+  const members = groupNamesOf(manifest).flatMap((name) => manifestOfGroup(manifest, name).replicas)
+  const used = new Set(members.map(({ firstWorker }) => firstWorker))
+  return firstWorkersOf(manifest).flatMap(({ name, workers = 1 }, i) =>
+    workers === 1 || used.has(name)
+      ? []
+      : `${manifest.placeOf("replicas", i, "workers")}: only the first worker of ${name} would have work, because none of its groups is placed: set voters for a stateMachine or primaryBackup group, or remove workers`,
+  )
 }
 
 /** Asks the servers which group each class belongs to. The result includes groups that are yet to be created. */
@@ -73,8 +101,26 @@ export async function findProjectGroups(
           `${manifest.placeOf("groups")}: group ${name} holds data of the project: add \`${name}: {}\` to groups`,
       ),
   )
-  return assigned.map(([name, classes]) => ({
-    manifest: manifestOfGroup(manifest, name),
-    classes: describeClasses(classes),
-  }))
+  return assigned.map(([name, classes]) => projectGroupOf(manifest, name, classes))
+}
+
+/** Narrows a project's manifest to a group whose classes are known. Throws a `Failure` if it does not suit their mode. */
+function projectGroupOf(manifest: Manifest, name: string, actors: ReadonlyArray<ActorClass>): ProjectGroup {
+  const [narrowed, classes] = [manifestOfGroup(manifest, name), describeClasses(actors)]
+  if (actors.some(isPlaceable)) return { manifest: narrowed, classes }
+  throwIfManifestErrors(findMisplacedVoters(manifest, name))
+  // Only the servers know the mode of a mixed project's default group, so `render` has given it to every worker.
+  if (hasWorkers(narrowed))
+    throwIfManifestErrors([
+      `${manifest.placeOf("voters")}: every worker would host the default group ${name}, whose mode has no placement: set voters under groups instead, for each stateMachine or primaryBackup group, and run lockstep render again`,
+    ])
+  return { manifest: { ...narrowed, voters: undefined }, classes }
+}
+
+/** Returns a message if a group whose mode has no placement sets `voters`. */
+function findMisplacedVoters({ groups, placeOf }: Manifest, name: string): ReadonlyArray<string> {
+  if (groups[name]?.voters === undefined) return []
+  return [
+    `${placeOf("groups", name, "voters")}: group ${name} cannot have voters, because only stateMachine and primaryBackup groups are placed: remove the setting`,
+  ]
 }

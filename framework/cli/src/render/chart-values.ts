@@ -126,7 +126,12 @@ function config(manifest: Manifest): object {
       fileStore: fileStore(manifest),
       merge: { sync_interval: "always" },
     },
-    merge: { server_name: "<< $SELF >>", write_timeout: "retry", ...natsAccountsOf(manifest) },
+    merge: {
+      server_name: "<< $SELF >>",
+      server_tags: "<< $SELF >>",
+      write_timeout: "retry",
+      ...natsAccountsOf(manifest),
+    },
   }
 }
 

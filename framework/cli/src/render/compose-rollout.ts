@@ -1,7 +1,8 @@
+import { hasPlacedGroup, type Manifest } from "../manifest/manifest.ts"
 import { GENERATED_NOTICE, type RenderedFile } from "./files.ts"
 
 /** Returns the script that applies a new render to a running Compose project. `names` are its services. */
-export function rolloutScript(names: ReadonlyArray<string>, image: string): RenderedFile {
+export function rolloutScript(manifest: Manifest, names: ReadonlyArray<string>, image: string): RenderedFile {
   const named = (prefix: string): string => names.filter((name) => name.startsWith(prefix)).join(" ")
   const text = `${GENERATED_NOTICE}
 # \`docker compose up\` restarts all changed services at once, and skips the gate. This script does neither.
@@ -11,11 +12,11 @@ cd "$(dirname "$0")"
 image=${image}
 servers="${named("server-")}"
 replicas="${named("replica-")}"
-${ROLLOUT}${names.includes("gateway") ? "recreate --wait gateway\n" : ""}${names.includes("backup") ? "docker compose up -d backup\n" : ""}`
+${BUILD}${hasPlacedGroup(manifest) ? DRAIN : ""}${ROLLOUT}${names.includes("gateway") ? "recreate --wait gateway\n" : ""}${names.includes("backup") ? "docker compose up -d backup\n" : ""}`
   return { path: "rollout.sh", text }
 }
 
-const ROLLOUT = String.raw`
+const BUILD = String.raw`
 recreate() { docker compose up -d --no-deps --force-recreate "$@" </dev/null; }
 
 # The command runs inside the network, where it cannot reach Docker. It prints each replica to restart.
@@ -36,7 +37,29 @@ upgrade() {
 }
 
 docker compose build
-# A new key works only after the servers have loaded it.
+`
+
+const DRAIN = String.raw`
+# Replicas that have left the manifest hand over their partitions while the servers still accept their keys.
+present=$(docker compose ps -a --format '{{.Service}}')
+running=$(docker compose ps --status running --format '{{.Service}}')
+leaving= joining=
+for service in $running; do
+  case $service in replica-*) printf '%s\n' $replicas | grep -qxF "$service" || leaving="$leaving $service" ;; esac
+done
+for service in $replicas; do echo "$present" | grep -qxF "$service" || joining="$joining $service"; done
+if [ -n "$leaving" ] && [ -n "$joining" ]; then
+  echo "The manifest both adds$joining and removes$leaving. No container was changed." >&2
+  echo "Next: add first, and remove in a second rollout" >&2
+  exit 3
+elif [ -n "$leaving" ]; then
+  docker compose run --rm -T operator apply
+  docker compose up -d --no-recreate --remove-orphans
+fi
+
+`
+
+const ROLLOUT = String.raw`# A new key works only after the servers have loaded it.
 for server in $(docker compose ps --services --status running); do
   case $server in server-*) docker compose exec -T "$server" kill -HUP 1 ;; esac
 done

@@ -33,7 +33,7 @@ import {
   REPLICA_READINESS_COMMAND,
   CONTAINER_USER_ID,
 } from "./image.ts"
-import { gracePeriodSeconds } from "./replica.ts"
+import { gracePeriodSeconds, memoryEnvironment } from "./replica.ts"
 import { MONITOR_ADDRESS, serverReadinessCommand } from "./server-readiness.ts"
 
 const SERVER_IMAGE = `nats:${SERVER_VERSION_MIN}-alpine`
@@ -85,7 +85,7 @@ export function render(manifest: Manifest, { out, release }: RenderPaths): Rende
   const files = placeFilesInFolder("compose", [
     { ...compose, text: compose.text.replaceAll("$", "$$$$") }, // escape `$`, which Compose would interpolate
     { path: ".env", text: `COMPOSE_PROJECT_NAME=${project}\n` },
-    rolloutScript([...all.map(({ name }) => name), ...Object.keys(backups)], image),
+    rolloutScript(manifest, [...all.map(({ name }) => name), ...Object.keys(backups)], image),
     ...imageFiles(release),
     ...all.flatMap(({ name, files: own }) =>
       [...own, ...caCertificateFiles(manifest)].map(({ path, text }) => ({
@@ -149,7 +149,7 @@ function replicaService(manifest: Manifest, replica: ManifestReplica, image: str
   const name = `replica-${replica.name.toLowerCase()}`
   const settings = {
     image,
-    environment: containerEnvironment(manifest, replica.name),
+    environment: { ...containerEnvironment(manifest, replica.name), ...memoryEnvironment(manifest.replicas) },
     stop_grace_period: `${gracePeriodSeconds(manifest)}s`,
     ...supervisionSettings(name, REPLICA_READINESS_COMMAND),
   }

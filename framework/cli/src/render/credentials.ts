@@ -16,6 +16,7 @@ import {
   type Manifest,
   type ManifestServer,
 } from "../manifest/manifest.ts"
+import { firstWorkersOf } from "../manifest/workers.ts"
 import { type RenderedFile, yamlFile } from "./files.ts"
 
 // Copies the files from `lockstep keys` into the rendered output, so that each host or container gets only
@@ -120,7 +121,17 @@ export function operatorFiles(manifest: Manifest, actors: string): ReadonlyArray
  */
 export function truncationFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
   const newer = { messaging: undefined, backups: undefined, env: undefined, secrets: undefined }
-  return [...commandFiles({ ...manifest, groups: {}, links: [], ...newer }, actors), ...secretFiles(manifest)]
+  const replicas = firstWorkersOf(manifest).map(({ name, host, zone, healthPort }) => ({
+    name,
+    host,
+    zone,
+    healthPort,
+  }))
+  const unplaced = { replicas, voters: undefined, tags: false }
+  return [
+    ...commandFiles({ ...manifest, groups: {}, links: [], ...newer, ...unplaced }, actors),
+    ...secretFiles(manifest),
+  ]
 }
 
 /** Returns the manifest of the backup service, which lies beside the files of the truncation service. */
@@ -145,10 +156,18 @@ function manifestCopy(path: string, manifest: Manifest, actors: string): Rendere
     placeOf: _placeOf,
     guests: _guests,
     gateway: _gateway,
+    unplacedGroups: _unplacedGroups,
     tls,
     links,
+    tags,
     ...rest
   } = manifest
-  const settings = links.length === 0 ? rest : { ...rest, links } // an earlier version of Lockstep refuses the key
+  // It also refuses `links` and `tags`, so their defaults are left out.
+  const settings = {
+    ...rest,
+    replicas: firstWorkersOf(manifest),
+    ...(links.length > 0 && { links }),
+    ...(tags && { tags }),
+  }
   return yamlFile(path, { ...settings, actors, keys: ".", tls: tls && { ca: CA_FILE_NAME } })
 }

@@ -79,6 +79,7 @@ const COMMON = String.raw`
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin # as systemd sets it for the units
 umask 022
 units=/etc/systemd/system
+draft=new # the suffix of a file that is being written
 
 say() { printf '%s\n' "$1"; }
 
@@ -101,12 +102,12 @@ release_of() { [ ! -f "$1" ] || sed -n 's/^# Release: //p' "$1"; }
 
 # put SOURCE TARGET OWNER MODE: replaces a file atomically, so that a running process never reads a part of it.
 put() {
-  rm -f "$2.new"
-  (umask 077 && cat "$1" >"$2.new")
-  chown "$3" "$2.new"
-  chmod "$4" "$2.new"
-  sync "$2.new"
-  mv -f "$2.new" "$2"
+  rm -f "$2.$draft"
+  (umask 077 && cat "$1" >"$2.$draft")
+  chown "$3" "$2.$draft"
+  chmod "$4" "$2.$draft"
+  sync "$2.$draft"
+  mv -f "$2.$draft" "$2"
 }
 
 # write_unit SOURCE NAME RELEASE: installs a unit file, changed to run RELEASE.
@@ -378,6 +379,7 @@ fi
 `
 
 const ACTIVATE = String.raw`
+draft=new$$ # the workers of a host may be activated at the same time
 is_check=no
 if [ $# = 3 ] && [ "$1" = --check ]; then is_check=yes && shift; fi
 [ $# = 2 ] || fail 2 "Expected a replica and a release." "$0 [--check] REPLICA RELEASE"

@@ -1,4 +1,6 @@
 import { managesServers } from "../manifest/existing-cluster.ts"
+import { hasPlacedGroup } from "../manifest/manifest.ts"
+import { firstWorkersOf } from "../manifest/workers.ts"
 import { serverVolumeSizeOf } from "./chart-values.ts"
 import { GENERATED_NOTICE, type RenderedFile } from "./files.ts"
 import { CLI_COMMAND } from "./image.ts"
@@ -8,6 +10,7 @@ import {
   RELEASE_LABEL,
   statefulSetNumberingOf,
   toKubernetesQuantity,
+  workerCountOf,
 } from "./pods.ts"
 import { namespaceOf, resourceNameOf } from "../manifest/kubernetes.ts"
 
@@ -20,11 +23,12 @@ export const ARCHIVE_READER_FILE = "archive-reader.yaml"
  */
 export function kubernetesScript(manifest: KubernetesReadyManifest, image: PodImage): RenderedFile {
   const [replicas, servers] = [manifest.replicas, managesServers(manifest) ? manifest.log.servers : []]
-  const { start } = statefulSetNumberingOf(replicas)
+  const { start, prefix } = statefulSetNumberingOf(replicas)
   // validation has limited all of these to characters that need no escaping in the shell or in JSON
   const settings = {
     namespace: namespaceOf(manifest),
     replicas: resourceNameOf(manifest, "replica"),
+    workers: resourceNameOf(manifest, "worker"),
     servers: managesServers(manifest) ? resourceNameOf(manifest, "nats") : "",
     operator: resourceNameOf(manifest, "operator"),
     backup: resourceNameOf(manifest, "backup"),
@@ -32,7 +36,11 @@ export function kubernetesScript(manifest: KubernetesReadyManifest, image: PodIm
     replica_names: replicas.map(({ name }) => name).join(" "),
     server_names: servers.map(({ name }) => name).join(" "),
     first: start,
-    count: replicas.length,
+    prefix,
+    count: firstWorkersOf(manifest).length,
+    worker_count: workerCountOf(manifest),
+    replica_zones: zoneListOf(hasPlacedGroup(manifest) ? firstWorkersOf(manifest) : []),
+    server_zones: zoneListOf(servers.length > manifest.log.copies ? servers : []),
     image: image.reference,
     release: image.release,
     replica_size: toKubernetesQuantity(manifest.kubernetes.storage),
@@ -40,8 +48,15 @@ export function kubernetesScript(manifest: KubernetesReadyManifest, image: PodIm
     cli: CLI_COMMAND.join(" "),
   }
   const assignments = Object.entries(settings).map(([name, value]) => `${name}='${value}'`)
-  const parts = [HEADER, assignments.join("\n"), BASICS, INSTALL, UPGRADE, REPLACE, ARCHIVES, DISPATCH]
+  const parts = [HEADER, assignments.join("\n"), BASICS, INSTALL, UPGRADE, REPLACE, ZONES, ARCHIVES, DISPATCH]
   return { path: SCRIPT_NAME, text: `${parts.join("\n\n")}\n` }
+}
+
+/** Returns `name=number` for each member, with one number for each zone. Empty unless two members share a zone. */
+function zoneListOf(members: KubernetesReadyManifest["replicas"]): string {
+  const zones = members.map(({ name, zone }) => zone ?? name)
+  if (new Set(zones).size === members.length) return ""
+  return members.map(({ name, zone }) => `${name}=${zones.indexOf(zone ?? name)}`).join(" ")
 }
 
 const HEADER = `#!/bin/sh
@@ -57,6 +72,8 @@ say() { printf '%s\\n' "$*" >&2; }
 fail() { say "$2"; say "Next: $3"; exit "$1"; }
 # Prints a field of the replicas' StatefulSet, or nothing if that does not exist.
 live() { k get statefulset "$replicas" --ignore-not-found -o "jsonpath=$1"; }
+# Prints the names of the further workers' StatefulSets.
+worker_sets() { k get statefulsets -l "lockstep/member=$workers" -o 'jsonpath={.items[*].metadata.name}'; }
 
 # Sets $pod to the operator's pod. While it is being replaced, there are two.
 find_operator() {
@@ -99,6 +116,7 @@ small_claims() {
 
 grow_all() {
   grow "lockstep/member=$replicas" "$replica_size"
+  [ "$worker_count" = 1 ] || grow "lockstep/member=$workers" "$replica_size"
   [ -z "$servers" ] || grow "app.kubernetes.io/instance=$servers" "$server_size"
 }`
 
@@ -109,6 +127,7 @@ install() {
   grow_all
   apply_objects
   refresh_files "$replicas"
+  [ "$worker_count" = 1 ] || refresh_files "$workers"
   check_schedule
   [ -z "$servers" ] || install_servers "$@"
   wait_for_operator
@@ -156,13 +175,25 @@ wait_for_operator() {
 retire_replicas() {
   range=$(live '{.spec.replicas} {.spec.ordinals.start}')
   [ -n "$range" ] || return 0
+  sets=$(worker_sets)
+  kept=1 surplus=
+  for set in $sets; do
+    if [ "\${set##*-}" -lt "$worker_count" ]; then kept=$((kept + 1)); else surplus="$surplus $set"; fi
+  done
+  # A new StatefulSet has no running template, so its pods would skip the gate.
+  if [ "$kept" -lt "$worker_count" ]; then
+    outdated=$(k get pods -l "lockstep/member=$replicas,${RELEASE_LABEL}!=$release" -o name)
+    [ -z "$outdated" ] ||
+      fail 3 "The manifest adds workers, but the replicas run another release. Nothing was changed." "upgrade first, and raise workers afterwards"
+  fi
   set -- $range 0
-  [ "$first" -gt "$2" ] || [ $((first + count)) -lt $(($1 + $2)) ] || return 0
-  [ "$first" -ge "$2" ] && [ $((first + count)) -le $(($1 + $2)) ] ||
+  [ -n "$surplus" ] || [ "$first" -gt "$2" ] || [ $((first + count)) -lt $(($1 + $2)) ] || return 0
+  [ "$kept" = "$worker_count" ] && [ "$first" -ge "$2" ] && [ $((first + count)) -le $(($1 + $2)) ] ||
     fail 3 "The manifest both adds and removes replicas. Nothing was changed." "add first and remove afterwards, or keep the names and run sh $0 replace NAME"
   apply_objects -l "lockstep/member=$operator"
   wait_for_operator
-  lockstep apply
+  apply
+  [ -z "$surplus" ] || k delete statefulset $surplus
 }`
 
 const UPGRADE = `# Runs "lockstep upgrade" in the operator's pod, which has the new image, and restarts the pods that it names.
@@ -171,6 +202,7 @@ upgrade() {
   container='spec.containers[0].image'
   [ "$(k get "$pod" -o "jsonpath={.$container}") $(live "{.spec.template.$container}")" = "$image $image" ] ||
     fail 3 "Image $image is not installed. Nothing was changed." "sh $0 install"
+  sets="$replicas $(worker_sets)"
   # The output may quote callers' data, which cannot contain this word.
   word=$(od -An -N12 -tx1 /dev/urandom | tr -d ' ')
   { {
@@ -183,13 +215,16 @@ upgrade() {
 }
 
 follow_upgrade() {
+  held=$sets
   while IFS= read -r line; do
     case $line in
       *"$word exit "*) return "\${line##* }" ;;
       *"$word restart "*)
         # The gate has passed, so from now on every pod may start with the new template.
-        set_strategy '{"type":"OnDelete"}'
-        k delete pod "$replicas-$(ordinal_of "\${line##* }")" --wait=false --ignore-not-found >&2 </dev/null ;;
+        target=$(pod_of "$replicas" "\${line##* }")
+        for set in \${held:-\${target%-*}}; do set_strategy "$set" '{"type":"OnDelete"}'; done
+        held=
+        k delete pod "$target" --wait=false --ignore-not-found >&2 </dev/null ;;
       *) say "$line" ;;
     esac
   done
@@ -198,20 +233,30 @@ follow_upgrade() {
 
 # Lets Kubernetes restart the pods that differ only in settings or keys, and then holds back the next template.
 finish_upgrade() {
-  outdated=$(k get pods -l "lockstep/member=$replicas,${RELEASE_LABEL}!=$release" -o name)
+  outdated=$(k get pods -l "lockstep/member in ($replicas,$workers),${RELEASE_LABEL}!=$release" -o name)
   [ -z "$outdated" ] || fail 4 "These pods do not have release $release: $(echo $outdated)." "check that $image holds this release, then run sh $0 upgrade"
-  set_strategy '{"type":"RollingUpdate","rollingUpdate":{"partition":0}}'
-  k rollout status "statefulset/$replicas" --timeout "$timeout" >&2 ||
-    fail 4 "Not all pods of $replicas are ready." "sh $0 status, then sh $0 upgrade"
-  set_strategy '{"type":"RollingUpdate","rollingUpdate":{"partition":'"$count"'}}'
+  for set in $sets; do
+    set_strategy "$set" '{"type":"RollingUpdate","rollingUpdate":{"partition":0}}'
+    k rollout status "statefulset/$set" --timeout "$timeout" >&2 ||
+      fail 4 "Not all pods of $set are ready." "sh $0 status, then sh $0 upgrade"
+    set_strategy "$set" '{"type":"RollingUpdate","rollingUpdate":{"partition":'"$count"'}}'
+  done
 }
 
 # Fails if someone has installed another image in the meantime.
 set_strategy() {
-  k patch statefulset "$replicas" --type json -p '[
+  k patch statefulset "$1" --type json -p '[
     {"op":"test","path":"/spec/template/spec/containers/0/image","value":"'"$image"'"},
-    {"op":"replace","path":"/spec/updateStrategy","value":'"$1"'}]' >/dev/null </dev/null ||
-    fail 4 "StatefulSet $replicas could not be updated. No more replicas will be restarted." "sh $0 install, then sh $0 upgrade"
+    {"op":"replace","path":"/spec/updateStrategy","value":'"$2"'}]' >/dev/null </dev/null ||
+    fail 4 "StatefulSet $1 could not be updated. No more replicas will be restarted." "sh $0 install, then sh $0 upgrade"
+}
+
+# pod_of SET NAME: prints the pod of a server or a replica. Worker r1-3 is pod 1 of the workers' set 3.
+pod_of() {
+  case $1/\${2#"$prefix"} in
+    "$replicas"/*-*) echo "$workers-\${2##*-}-$(ordinal_of "\${2%-*}")" ;;
+    *) echo "$1-$(ordinal_of "$2")" ;;
+  esac
 }
 
 ordinal_of() { echo "$1" | sed -E 's/.*[^0-9]//; s/^0+([0-9])/\\1/'; }`
@@ -230,11 +275,11 @@ replace() {
   esac
   # Kubernetes learns that a restarted pod is ready only at its next probe.
   for name in $names; do
-    [ "$name" = "$1" ] || k wait pod "$set-$(ordinal_of "$name")" --for condition=Ready --timeout 30s >/dev/null ||
+    [ "$name" = "$1" ] || k wait pod "$(pod_of "$set" "$name")" --for condition=Ready --timeout 30s >/dev/null ||
       fail 3 "$name is not ready, so the volume of $1 may hold data that is needed. Nothing was changed." "sh $0 status"
   done
   [ "$names" != "$1" ] || fail 3 "$1 has no peer from which it could recover. Nothing was changed." "restore a backup"
-  target=$set-$(ordinal_of "$1")
+  target=$(pod_of "$set" "$1")
   # The claim disappears only after its pod. The StatefulSet then creates both again.
   k delete pvc "$volume-$target" --wait=false --ignore-not-found
   k delete pod "$target" --timeout "$timeout" --ignore-not-found
@@ -242,6 +287,28 @@ replace() {
   k wait pvc "$volume-$target" --for 'jsonpath={.status.phase}=Bound' --timeout "$timeout" >/dev/null
   grow_all
   k wait pod "$target" --for condition=Ready --timeout "$timeout"
+}`
+
+const ZONES = `apply() {
+  check_zones "$replicas" $replica_zones
+  check_zones "$servers" $server_zones
+  lockstep apply "$@"
+}
+
+# check_zones SET NAME=ZONE...: "apply" places by the manifest's zones, but Kubernetes chooses the zone of each pod.
+check_zones() {
+  set=$1 found=
+  shift
+  for member; do
+    node=$(k get pod "$(pod_of "$set" "\${member%=*}")" --ignore-not-found -o 'jsonpath={.spec.nodeName}')
+    [ -n "$node" ] ||
+      fail 3 "\${member%=*} has no node yet, so its zone is unknown. Nothing was changed." "wait for its pod, then run the same command again"
+    zone=$(k get node "$node" -o 'jsonpath={.metadata.labels.topology\\.kubernetes\\.io/zone}')
+    [ -z "$zone" ] || found="$found $member=$zone"
+  done
+  printf '%s\\n' $found | awk -F= '$3 in listed && listed[$3] != $2 { exit 1 } { listed[$3] = $2 }' ||
+    fail 3 "Pods of different zones in the manifest share a zone in the cluster. Nothing was changed." \\
+      "write these zones into the manifest, then render and install: $(echo $found | sed 's/=[0-9]*=/=/g')"
 }`
 
 const ARCHIVES = `# Runs "backup" or "restore" with a file on this machine. The pod holds a copy while the command runs.
@@ -300,7 +367,7 @@ Usage: sh $0 COMMAND
   archives [NAME]            List the archives of scheduled backups, or copy one to this machine.
   apply, status, doctor      Run this lockstep command in the operator's pod.
 END
-  install | upgrade | replace | archives) "$@" ;;
+  install | apply | upgrade | replace | archives) "$@" ;;
   backup | restore) with_archive "$@" ;;
   *) lockstep "$@" ;;
 esac`

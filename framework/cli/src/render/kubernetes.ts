@@ -3,7 +3,8 @@ import { basename, join } from "node:path"
 import { loginFilesOf } from "../keys/login.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import { type GatewayManifest, withGateway } from "../manifest/gateway.ts"
-import { type Manifest, natsServerUrlOf } from "../manifest/manifest.ts"
+import { hasPlacedGroup, type Manifest, natsServerUrlOf } from "../manifest/manifest.ts"
+import { firstWorkersOf, hasWorkers, workerNameOf } from "../manifest/workers.ts"
 import { backupArguments, type BackupSchedule, backupScheduleOf } from "./backup-schedule.ts"
 import { natsChartValues } from "./chart-values.ts"
 import {
@@ -47,9 +48,12 @@ import {
   POD_INDEX_ENV_SOURCE,
   type KubernetesReadyManifest,
   toKubernetesQuantity,
+  allWorkersSelectorOf,
+  workerCountOf,
+  workerPlacement,
 } from "./pods.ts"
 import { type Role, resourceNameOf, namespaceOf } from "../manifest/kubernetes.ts"
-import { gracePeriodSeconds } from "./replica.ts"
+import { gracePeriodSeconds, memoryEnvironment } from "./replica.ts"
 
 /** Renders Kubernetes objects, secret files for kustomize, values for the NATS Helm chart, and a script. */
 export function render(written: Manifest, { out, release }: RenderPaths): RenderResult {
@@ -128,28 +132,54 @@ function groupListFiles(manifest: Manifest): ReadonlyArray<RenderedFile> {
     name,
     groups: containerEnvironment(manifest, name)["LOCKSTEP_GROUPS"]?.split(","),
   }))
-  if (lists.every(({ groups }) => groups === undefined)) return []
+  // With `voters` the files always exist, because a pod that was created while there were workers needs its own.
+  if (!hasPlacedGroup(manifest) && lists.every(({ groups }) => groups === undefined)) return []
   return lists.map(({ name, groups }) => ({ path: `replica-${name}.json`, text: JSON.stringify({ groups }) }))
 }
 
-/**
- * Returns the Kubernetes objects that run the replicas. Each pod hosts all groups of its replica. All
- * replicas are in one StatefulSet, because Kubernetes would update separate ones concurrently.
- */
+/** Returns the Kubernetes objects that run the replicas. Each pod hosts all groups of its replica. */
 function replicaObjects(manifest: KubernetesReadyManifest, image: PodImage): ReadonlyArray<object> {
   const [name, labels] = [resourceNameOf(manifest, "replica"), kubernetesLabelsOf(manifest, "replica")]
-  const [metadata, selector] = [{ name, labels }, { matchLabels: labels }]
+  const metadata = { name, labels }
+  const selector = hasWorkers(manifest) ? allWorkersSelectorOf(manifest) : { matchLabels: labels }
+  return [
+    ...Array.from({ length: workerCountOf(manifest) }, (_, worker) => replicaSet(manifest, image, worker)),
+    { apiVersion: "v1", kind: "Service", metadata, spec: { clusterIP: "None", selector: labels } },
+    { apiVersion: "policy/v1", kind: "PodDisruptionBudget", metadata, spec: { selector, maxUnavailable: 1 } },
+    // replicas accept no inbound connections
+    ...replicaRolesOf(manifest).map((role) =>
+      policy(resourceNameOf(manifest, role), kubernetesLabelsOf(manifest, role), []),
+    ),
+  ]
+}
+
+function replicaRolesOf(manifest: Manifest): ReadonlyArray<Role> {
+  return hasWorkers(manifest) ? ["replica", "worker"] : ["replica"]
+}
+
+/**
+ * Returns the StatefulSet of every replica's worker with this index. Kubernetes would update separate sets
+ * concurrently, so the script releases one at a time.
+ */
+function replicaSet(manifest: KubernetesReadyManifest, image: PodImage, worker: number): object {
+  const role = worker === 0 ? "replica" : "worker"
+  const name = workerNameOf(resourceNameOf(manifest, role), worker)
+  const labels = {
+    ...kubernetesLabelsOf(manifest, role),
+    ...(worker > 0 && { "lockstep/worker": String(worker) }),
+  }
+  const count = firstWorkersOf(manifest).length
   const storage = toKubernetesQuantity(manifest.kubernetes.storage)
   const set = {
-    serviceName: name,
-    replicas: manifest.replicas.length,
+    serviceName: resourceNameOf(manifest, "replica"),
+    replicas: count,
     ordinals: { start: statefulSetNumberingOf(manifest.replicas).start },
     podManagementPolicy: "Parallel", // after a cold start, the first pod may need the others to become ready
     // Hold back a new template until the gate has passed. Pods that are deleted or added meanwhile start
     // from the running template.
-    updateStrategy: { type: "RollingUpdate", rollingUpdate: { partition: manifest.replicas.length } },
+    updateStrategy: { type: "RollingUpdate", rollingUpdate: { partition: count } },
     minReadySeconds: 10,
-    selector,
+    selector: { matchLabels: labels },
     template: {
       metadata: {
         labels: { ...labels, [RELEASE_LABEL]: image.release },
@@ -159,7 +189,7 @@ function replicaObjects(manifest: KubernetesReadyManifest, image: PodImage): Rea
           "lockstep/keys": digestOf(replicaSecretFiles(manifest)),
         },
       },
-      spec: replicaPod(manifest, image),
+      spec: replicaPod(manifest, image, worker),
     },
     volumeClaimTemplates: [
       {
@@ -168,12 +198,7 @@ function replicaObjects(manifest: KubernetesReadyManifest, image: PodImage): Rea
       },
     ],
   }
-  return [
-    { apiVersion: "apps/v1", kind: "StatefulSet", metadata, spec: set },
-    { apiVersion: "v1", kind: "Service", metadata, spec: { clusterIP: "None", selector: labels } },
-    { apiVersion: "policy/v1", kind: "PodDisruptionBudget", metadata, spec: { selector, maxUnavailable: 1 } },
-    policy(name, labels, []), // replicas accept no inbound connections
-  ]
+  return { apiVersion: "apps/v1", kind: "StatefulSet", metadata: { name, labels }, spec: set }
 }
 
 function digestOf(files: ReadonlyArray<RenderedFile>): string {
@@ -188,18 +213,19 @@ function serversOfPod(manifest: KubernetesReadyManifest): string {
   const [urls, set] = [manifest.log.servers.map(natsServerUrlOf), resourceNameOf(manifest, "nats")]
   const hasOwn =
     managesServers(manifest) &&
-    statefulSetNumberingOf(manifest.replicas).start + manifest.replicas.length <= urls.length
+    statefulSetNumberingOf(manifest.replicas).start + firstWorkersOf(manifest).length <= urls.length
   const own = urls.slice(0, Number(hasOwn)).map((url) => url.replace(`${set}-0.`, `${set}-$(POD_INDEX).`))
   return [...own, ...urls].join(",")
 }
 
 const SECRETS_PATH = "/etc/lockstep-secrets"
 
-function replicaPod(manifest: KubernetesReadyManifest, image: PodImage): object {
-  const { own } = statefulSetNumberingOf(manifest.replicas)
+function replicaPod(manifest: KubernetesReadyManifest, image: PodImage, worker: number): object {
+  const own = workerNameOf(statefulSetNumberingOf(manifest.replicas).own, worker)
   const hasSecrets = (manifest.secrets ?? []).length > 0
   const settings = Object.entries({
     ...containerEnvironment(manifest, own),
+    ...memoryEnvironment(manifest.replicas.slice(0, workerCountOf(manifest))),
     ...(hasSecrets && { LOCKSTEP_SECRETS_DIR: SECRETS_PATH }),
     LOCKSTEP_SERVERS: serversOfPod(manifest),
     LOCKSTEP_HEALTH_HOST: "0.0.0.0",
@@ -234,7 +260,9 @@ function replicaPod(manifest: KubernetesReadyManifest, image: PodImage): object 
   }
   return {
     ...HARDENED_POD_SPEC,
-    ...podPlacement(manifest.replicas, kubernetesLabelsOf(manifest, "replica")),
+    ...(worker === 0
+      ? podPlacement(manifest.replicas, kubernetesLabelsOf(manifest, "replica"))
+      : workerPlacement(manifest)),
     terminationGracePeriodSeconds: gracePeriodSeconds(manifest),
     initContainers: [keySidecar(ownFilesOf(manifest, own), { image: image.reference, own })],
     containers: [container],
@@ -259,8 +287,8 @@ function serverPolicy(manifest: Manifest): object {
   const [server] = manifest.log.servers
   const servers = kubernetesLabelsOf(manifest, "nats")
   const callers = { namespaceSelector: {}, ...podsWith({ [callerLabel(manifest)]: "true" }) }
-  const members = [kubernetesLabelsOf(manifest, "replica"), kubernetesLabelsOf(manifest, "operator")].map(
-    podsWith,
+  const members = [...replicaRolesOf(manifest), "operator" as const].map((role) =>
+    podsWith(kubernetesLabelsOf(manifest, role)),
   )
   return policy(resourceNameOf(manifest, "nats"), servers, [
     { from: [...members, callers], ports: [{ port: server?.port }] },

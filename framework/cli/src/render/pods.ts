@@ -1,6 +1,7 @@
 import { managesServers } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
+import { firstWorkersOf } from "../manifest/workers.ts"
 import { CONTAINER_USER_ID } from "./image.ts"
 import { type Role, resourceNameOf, namespaceOf } from "../manifest/kubernetes.ts"
 
@@ -48,7 +49,9 @@ function* findManifestErrors(manifest: Manifest): Generator<string> {
     yield `${placeOf("kubernetes", "image")}: kubernetes.image must be the name of an image, such as registry.example/shop/bank`
   if (!/^[a-z][a-z\d-]*$/.test(group))
     yield `${placeOf("group")}: on Kubernetes the group name must start with a letter and contain only lowercase letters, digits and -`
-  if (!isNumbered(replicas))
+  if (replicas.some(({ workers = 1 }) => workers !== workerCountOf(manifest)))
+    yield `${placeOf("replicas")}: on Kubernetes, all replicas must have the same number of workers`
+  if (!isNumbered(firstWorkersOf(manifest)))
     yield `${placeOf("replicas")}: on Kubernetes, replica names must be numbered consecutively, such as r0, r1, r2`
   if (backups !== undefined && !/^[a-z\d]([a-z\d.-]*[a-z\d])?$/.test(backups.to))
     yield `${placeOf("backups", "to")}: on Kubernetes, backups.to must be the name of a PersistentVolumeClaim, such as ${group}-backups`
@@ -88,8 +91,15 @@ export function statefulSetNumberingOf([first]: Members): {
   return { prefix, start: Number(start), own: `${prefix}$(POD_INDEX)` }
 }
 
+/** Returns the number of workers that each replica has. */
+export function workerCountOf({ replicas: [first] }: Manifest): number {
+  return first?.workers ?? 1
+}
+
+const POD_INDEX_LABEL = "apps.kubernetes.io/pod-index"
+
 export const POD_INDEX_ENV_SOURCE = {
-  valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } },
+  valueFrom: { fieldRef: { fieldPath: `metadata.labels['${POD_INDEX_LABEL}']` } },
 }
 
 export function kubernetesLabelsOf({ group }: Manifest, role: Role): Record<string, string> {
@@ -114,6 +124,36 @@ export function podPlacement(members: Members, matchLabels: Record<string, strin
   return {
     affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: apart } },
     ...(minDomains > 1 && { topologySpreadConstraints: [spread] }),
+  }
+}
+
+/** Returns the label selector for the pods of all workers, including the first ones. */
+export function allWorkersSelectorOf(manifest: Manifest): object {
+  const values = [resourceNameOf(manifest, "replica"), resourceNameOf(manifest, "worker")]
+  return { matchExpressions: [{ key: "lockstep/member", operator: "In", values }] }
+}
+
+/**
+ * Returns the scheduling rules for further workers. The workers of one replica have the same pod index. They stay in
+ * one zone, and share no node with another replica. They only prefer one node, so that a drain can move them singly.
+ */
+export function workerPlacement(manifest: Manifest): object {
+  const onNode = { labelSelector: allWorkersSelectorOf(manifest), topologyKey: "kubernetes.io/hostname" }
+  const inZoneOfFirst = {
+    labelSelector: { matchLabels: kubernetesLabelsOf(manifest, "replica") },
+    matchLabelKeys: [POD_INDEX_LABEL],
+    topologyKey: "topology.kubernetes.io/zone",
+  }
+  const hasZones = manifest.replicas.some(({ zone }) => zone !== undefined)
+  const podAffinity = {
+    ...(hasZones && { requiredDuringSchedulingIgnoredDuringExecution: [inZoneOfFirst] }),
+    preferredDuringSchedulingIgnoredDuringExecution: [
+      { weight: 100, podAffinityTerm: { ...onNode, matchLabelKeys: [POD_INDEX_LABEL] } },
+    ],
+  }
+  const apart = [{ ...onNode, mismatchLabelKeys: [POD_INDEX_LABEL] }]
+  return {
+    affinity: { podAffinity, podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: apart } },
   }
 }
 

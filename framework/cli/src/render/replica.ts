@@ -9,6 +9,7 @@ import {
   natsServerUrlOf,
   zoneOf,
 } from "../manifest/manifest.ts"
+import { hasWorkers } from "../manifest/workers.ts"
 
 /**
  * Extra shutdown time that a replica may need after its running calls have finished. The replica uses this
@@ -47,6 +48,11 @@ export function replicaEnvironment(
     ...(backups && { LOCKSTEP_BACKUP_EVERY_MS: String(backups.every) }),
     ...(telemetry !== undefined && { OTEL_EXPORTER_OTLP_ENDPOINT: telemetry }),
   }
+}
+
+/** Returns the variable with which the workers among one machine's `replicas` divide its memory. */
+export function memoryEnvironment(replicas: Manifest["replicas"]): Record<string, string> {
+  return hasWorkers({ replicas }) ? { LOCKSTEP_WORKERS: String(replicas.length) } : {}
 }
 
 /** Returns the manifest's `env`, and the variables that name the files of its secrets. */

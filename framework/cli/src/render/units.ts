@@ -18,7 +18,7 @@ import {
 } from "./credentials.ts"
 import { GENERATED_NOTICE, type RenderedFile } from "./files.ts"
 import { gatewayFiles, GATEWAY_SETTINGS_NAME } from "./gateway.ts"
-import { classEnvironment, gracePeriodSeconds, replicaEnvironment } from "./replica.ts"
+import { classEnvironment, gracePeriodSeconds, memoryEnvironment, replicaEnvironment } from "./replica.ts"
 
 /** One system user per role, so that a replica can access neither the log's files nor another role's key. */
 export const USERS = { server: "lockstep-server", replica: "lockstep-replica", operator: "lockstep-operator" }
@@ -78,6 +78,7 @@ export function replicaUnit(manifest: Manifest, replica: ManifestReplica, paths:
       key: join(folder, `${name}.key`),
       ca: join(folder, CA_FILE_NAME),
     }),
+    ...memoryEnvironment(manifest.replicas.filter(({ host }) => host === replica.host)),
     LOCKSTEP_HEALTH_PORT: String(replica.healthPort ?? 0),
   }
   const files = [...loginFiles(manifest, name), ...secretFiles(manifest)]

@@ -1,3 +1,4 @@
+import { totalmem } from "node:os"
 import { getHeapSpaceStatistics, getHeapStatistics } from "node:v8"
 
 /**
@@ -36,7 +37,7 @@ const YOUNG_GENERATION_BYTES_MAX = 192 * 1024 * 1024
 export interface MemoryLimits {
   /** The limit of the heap's old generation, which holds everything that lasts. */
   readonly heapBytes: number
-  /** The container's memory limit. If there is none, this is 0 or an impossibly large number. */
+  /** The container's limit, or a worker's share of the machine. Without either, this is 0 or an impossibly large number. */
   readonly containerBytes: number
 }
 
@@ -117,5 +118,9 @@ function processMemoryUse(): MemoryUse {
 export function processMemoryLimits(): MemoryLimits {
   const { heap_size_limit: bytes } = getHeapStatistics()
   const heapBytes = Math.max(bytes - YOUNG_GENERATION_BYTES_MAX, bytes / 3)
-  return { heapBytes, containerBytes: process.constrainedMemory() }
+  const [workers, containerBytes] = [Number(process.env["LOCKSTEP_WORKERS"]), process.constrainedMemory()]
+  return {
+    heapBytes,
+    containerBytes: workers > 1 ? Math.min(containerBytes || Infinity, totalmem() / workers) : containerBytes,
+  }
 }

@@ -1,8 +1,10 @@
-import { describe, expect, it } from "vitest"
+import { totalmem } from "node:os"
+import { describe, expect, it, onTestFinished, vi } from "vitest"
 import {
   defaultActorBytesMax,
   actorHeadroomOf,
   measurementLifetimeMs,
+  processMemoryLimits,
 } from "../../src/storage/memory-limits.ts"
 
 const MiB = 1024 ** 2
@@ -50,4 +52,10 @@ describe("a measurement of the memory", () => {
     const limits = { heapBytes: 4 * GiB, containerBytes: container * MiB }
     expect(measurementLifetimeMs(use, limits)).toBe(expectedMs)
   })
+})
+
+it("gives a worker its share of the machine's memory", () => {
+  onTestFinished(() => void vi.unstubAllEnvs())
+  vi.stubEnv("LOCKSTEP_WORKERS", "1024")
+  expect(processMemoryLimits().containerBytes).toBe(totalmem() / 1024)
 })

@@ -29,6 +29,7 @@ const ServerReplySchema = z.object({
     name: z.string(),
     ver: z.string(),
     cluster: z.string().optional(),
+    tags: z.array(z.string()).optional(),
     time: z.string().transform(Date.parse),
     metadata: z.record(z.string(), z.string()).optional(),
   }),
