@@ -5,6 +5,7 @@ import { Deployment } from "../deployment/deployment.ts"
 import { findUnlistedLiveGroups } from "../deployment/live-groups.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { finishGroup, planGroupCreation, planLogGrowth, describeStaleCopies } from "./logs.ts"
+import { planLeaderChanges, planLogMoves, waitForLogMoves } from "./log-moves.ts"
 import { planMessaging } from "./messaging.ts"
 import { planRateLimits } from "./rate-limits.ts"
 import { describeUnreadyReplicas } from "../deployment/readiness.ts"
@@ -45,28 +46,45 @@ export async function applyManifest(options: {
     ),
   )
   const [first] = groups // all groups share the servers
-  const steps = (await Promise.all([first ? planServerRemovals(first) : [], ...plans]))
-    .flat()
-    .toSorted((a, b) => Number(a.isLast ?? false) - Number(b.isLast ?? false))
+  const [ofServers, ...ofGroups] = await Promise.all([
+    first ? planServerRemovals(first, () => planLogMoves(groups)) : [],
+    ...plans,
+  ])
+  const steps = [...ofServers, ...ofGroups.flat()].toSorted(
+    (a, b) => Number(a.isLast ?? false) - Number(b.isLast ?? false),
+  )
   if (options.dryRun) {
+    if (ofServers.length === 0) steps.push(...(await planLogMoves(groups)))
+    if (steps.length === 0) steps.push(...(await planLeaderChanges(groups)))
     for (const { text } of steps) print(text)
     return printStderr(steps.length === 0 ? "There is nothing to change." : "Dry run: nothing was changed.")
   }
-  for (const { text, run } of steps) {
-    await run().catch((cause: unknown) => {
-      if (cause instanceof Failure && cause.kind === "unfinished") throw cause
-      throw new Failure("unfinished", `the step "${text}" failed: ${errorMessageOf(cause)}`, RETRY_ADVICE)
-    })
-    print(text)
-  }
+  await runSteps(steps)
   await Promise.all(groups.map(waitUntilReady))
   await Promise.all(groups.map(finishGroup))
+  // These plans depend on where JetStream has put new copies, and on the leaders that the servers have elected.
+  await runSteps(await planLogMoves(groups))
+  await runSteps(await planLeaderChanges(groups))
   const names = groups.map(({ manifest }) => manifest.group).join(", ")
   printStderr(
     groups.length === 1
       ? `Group ${names} matches the manifest and is ready.`
       : `Groups ${names} match the manifest and are ready.`,
   )
+}
+
+async function runSteps(steps: ReadonlyArray<ApplyStep>): Promise<void> {
+  for (const { text, run } of steps) {
+    await run().catch((cause: unknown) => {
+      if (cause instanceof Failure && cause.kind === "unfinished") throw cause
+      throw new Failure(
+        "unfinished",
+        `the step "${text.replaceAll("\n", "; ")}" failed: ${errorMessageOf(cause)}`,
+        RETRY_ADVICE,
+      )
+    })
+    print(text)
+  }
 }
 
 async function warnOfUnlistedGroups(manifest: Manifest, groups: ReadonlyArray<Deployment>): Promise<void> {
@@ -84,7 +102,8 @@ async function waitUntilReady(deployment: Deployment): Promise<void> {
     (await deployment.waitFor((survey) => [
       ...describeUnreadyReplicas(deployment.names, survey),
       ...describeStaleCopies(survey),
-    ]))
+    ])) ??
+    (await waitForLogMoves(deployment))
   if (obstacles !== undefined)
     throw new Failure(
       "unfinished",

@@ -22,15 +22,19 @@ import { SERVER_API, systemKeyOf } from "../keys/system-user.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import type { ApplyStep } from "./step.ts"
 
-type Cluster = Pick<Deployment, "connection" | "manifest" | "timeoutMs">
+export type Cluster = Pick<Deployment, "connection" | "manifest" | "timeoutMs">
 
 const REQUEST_TIMEOUT_MS = 3000
 
 /**
  * Plans one step for each member of the NATS cluster that the manifest no longer lists. Throws a `Failure` unless
- * all other servers are online, because a removal during a partition can lose entries.
+ * all other servers are online, because a removal during a partition can lose entries. If the leaving servers still
+ * run, the steps of `planMoves` come first, because JetStream would hand over their copies without regard to zones.
  */
-export async function planServerRemovals(cluster: Cluster): Promise<ReadonlyArray<ApplyStep>> {
+export async function planServerRemovals(
+  cluster: Cluster,
+  planMoves: () => Promise<ReadonlyArray<ApplyStep>>,
+): Promise<ReadonlyArray<ApplyStep>> {
   const { connection, manifest } = cluster
   const { unlisted = [], absent = [] } = (await readMemberDifference(connection, manifest)) ?? {}
   const [first] = unlisted
@@ -57,10 +61,12 @@ export async function planServerRemovals(cluster: Cluster): Promise<ReadonlyArra
       "run lockstep render where operator.key is, reload the servers, then run the same command again",
     )
   })
-  return unlisted.map((member) => ({
+  const removals = unlisted.map((member) => ({
     text: `remove ${describeMember(member)}`,
     run: () => removeServer(cluster, member),
   }))
+  const hasChoice = manifest.log.servers.length + unlisted.length - 1 > manifest.log.copies
+  return [...(hasChoice && unlisted.every(({ isOnline }) => isOnline) ? await planMoves() : []), ...removals]
 }
 
 /** Waits until the cluster's members are the manifest's servers. A new server joins by itself. */
@@ -93,13 +99,16 @@ async function removeServer(
     const leaderless = await findLeaderlessLog(connection)
     if (leaderless !== undefined) return [`${leaderless} has no leader, so start the servers that hold it`]
     if (member.isOnline && streams.get(member.name) !== 0) {
-      const problem = isEvacuating ? undefined : await request(system, SERVER_API.evacuate, peer)
+      const problem = isEvacuating ? undefined : await request(system, SERVER_API.evacuate, { peer_id: peer })
       isEvacuating = problem === undefined
       return [
         problem ?? `${describeMember(member)} still holds copies, for which the other servers need room`,
       ]
     }
-    return [(await request(system, SERVER_API.remove, peer)) ?? `${describeMember(member)} is still a member`]
+    return [
+      (await request(system, SERVER_API.remove, { peer_id: peer })) ??
+        `${describeMember(member)} is still a member`,
+    ]
   }, timeoutMs)
   if (obstacles !== undefined) throw new Error(obstacles)
 }
@@ -117,15 +126,15 @@ async function findLeaderlessLog(connection: Connection): Promise<string | undef
   return undefined
 }
 
-/** Returns the problem, if there is one. */
-function request({ nats }: Connection, subject: string, peer: string): Promise<string | undefined> {
-  return nats.request(subject, JSON.stringify({ peer_id: peer }), { timeout: REQUEST_TIMEOUT_MS }).then(
+/** Calls the JetStream API. Returns the problem, if there is one. */
+export function request({ nats }: Connection, subject: string, body: object): Promise<string | undefined> {
+  return nats.request(subject, JSON.stringify(body), { timeout: REQUEST_TIMEOUT_MS }).then(
     (reply) => reply.json<{ readonly error?: { readonly description: string } }>().error?.description,
-    () => "the cluster's metadata leader has not answered",
+    () => "the responsible server has not answered",
   )
 }
 
-function connectAsSystemUser(manifest: Manifest): Promise<Connection> {
+export function connectAsSystemUser(manifest: Manifest): Promise<Connection> {
   const { keyFile: _, ...options } = operatorConnectionOptionsOf(manifest)
   return openConnection(
     { ...options, key: systemKeyOf(manifest) ?? "", name: "lockstep-system" },
