@@ -50,6 +50,7 @@ export {
   appendRosterChange,
   type LogRef,
   readCurrentRosterFromLog,
+  proposeRoster,
   readRosterFromStreamMetadata,
   writeRosterToStreamMetadata,
 } from "./group/membership.ts"
@@ -83,3 +84,4 @@ export { tryLockStream } from "./log/stream-lock.ts"
 export { updateStream } from "./log/stream-update.ts"
 export { streamName } from "./log/subjects.ts"
 export { CONSUMER_SILENCE_MS_MAX, type LogInfo, type LogTail, openLogTail } from "./log/tail.ts"
+export { proposedRosterOf } from "./log/roster-metadata.ts"

@@ -11,7 +11,7 @@ import {
 } from "@lockstep/nats"
 import type { ReplicationMode } from "@lockstep/replication"
 import { CHECKPOINT_EVERY_BATCHES, parseReplicaIds, purposeOf } from "@lockstep/runtime"
-import { firstPlacementOf, type ReplicaLocation } from "./placement/pool.ts"
+import { firstPlacementOf, type ReplicaLocation } from "./membership/pool.ts"
 
 /** Options for {@link createGroup}. */
 export interface CreateGroupOptions extends Omit<ConnectionOptions, "name"> {

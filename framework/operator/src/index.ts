@@ -18,12 +18,19 @@ export {
   type TruncateOptions,
 } from "./logs/truncate.ts"
 export { handOver, type HandOverOptions, HandOverUnfinished } from "./membership/hand-over.ts"
+export { changeMembership, type ChangeMembershipOptions, MarginTooSmall } from "./membership/membership.ts"
+export { MembershipConflict } from "./membership/roster-commit.ts"
+export { PlacementUnfinished } from "./membership/partition-move.ts"
 export {
-  changeMembership,
-  type ChangeMembershipOptions,
-  MarginTooSmall,
-  MembershipConflict,
-} from "./membership/membership.ts"
+  carryOutPlacement,
+  describeMove,
+  placeGroup,
+  type PlaceGroupOptions,
+  placementObstacleIn,
+  planHandOvers,
+  planMoves,
+  spreadPrimaries,
+} from "./membership/place-group.ts"
 export { awaitedReplicasOf } from "./membership/awaited-replicas.ts"
 export { MoveRefused, MoveUnfinished } from "./membership/rebalance.ts"
 export { acceptsWorkflows, enableWorkflows } from "./messaging/enable-workflows.ts"
@@ -36,7 +43,7 @@ export {
   type OutboxChangeSource,
   readOutboxes,
 } from "./messaging/outbox.ts"
-export { firstPlacementOf, type Pool, type ReplicaLocation } from "./placement/pool.ts"
+export { firstPlacementOf, type Pool, type ReplicaLocation } from "./membership/pool.ts"
 export type { RunChange } from "./run-change.ts"
 export { changeRuns, type ChangeRunsOptions } from "./runs/change-runs.ts"
 export { abandonBuild, type AbandonBuildOptions } from "./upgrade/abandon-build.ts"

@@ -23,6 +23,8 @@ export {
   type GroupPlace,
   HAND_OVER,
   LIFT,
+  MOVE,
+  type MoveAnswer,
   OFFER,
   OUTBOX,
   STATUS,

@@ -8,7 +8,7 @@ import {
   UnknownGroup,
   UnsafeSetting,
 } from "@lockstep/nats"
-import { releaseSeeds } from "@lockstep/operator"
+import { releaseSeeds, firstPlacementOf } from "@lockstep/operator"
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { CHECKPOINT_EVERY_BATCHES, purposeOf } from "@lockstep/runtime"
@@ -20,6 +20,7 @@ import type { Deployment } from "../deployment/deployment.ts"
 import { findEvidenceOfGroup } from "./lost-log.ts"
 import { LOST_LOG_ADVICE, recordGroup } from "../deployment/missing-group.ts"
 import type { ApplyStep } from "./step.ts"
+import { evenOutPrimaries, poolOf } from "./placement.ts"
 
 const ENTRY_BYTES_MAX = 1024 * 1024
 
@@ -42,7 +43,9 @@ export async function planGroupCreation(
     // a log can be missing because an earlier run was interrupted
     if (!(cause instanceof UnknownGroup || cause instanceof GroupMismatch)) throw cause
   }
-  const text = `create group ${group}: partitions ${partitions}, copies ${log.copies}, voters ${names.join(", ")}`
+  const pool = poolOf(deployment)
+  const voters = pool === undefined ? names.join(", ") : `${pool.voters} of ${names.length} replicas`
+  const text = `create group ${group}: partitions ${partitions}, copies ${log.copies}, voters ${voters}`
   if (startEmpty.includes(group)) {
     const run = async (): Promise<void> => {
       await retireSurvivors(
@@ -66,11 +69,13 @@ export async function planGroupCreation(
   return { text, run: () => createLogs(connection, deployment, { signed: true }) }
 }
 
-/** Records that a group exists, and removes what a restore has left on the servers. */
-export async function finishGroup({ connection, manifest }: Deployment): Promise<void> {
+/** Records that a group exists, removes what a restore has left on the servers, and spreads the primaries. */
+export async function finishGroup(deployment: Deployment): Promise<void> {
+  const { connection, manifest } = deployment
   const group = GroupName(manifest.group)
   recordGroup(manifest, (await describeGroup(connection, group)).logIds)
   await releaseSeeds(connection, group)
+  await evenOutPrimaries(deployment)
 }
 
 /**
@@ -126,7 +131,7 @@ export async function createLogs(
   { manifest, classes }: ProjectGroup,
   fixed: {
     readonly signed: boolean
-    /** Default: the manifest's replicas. */
+    /** Those of an existing group. Default: the manifest's replicas, and its placement. */
     readonly replicas?: ReadonlyArray<ReplicaId>
     readonly origins?: ReadonlyArray<LogOrigin>
     readonly checkpointEveryBatches?: number | undefined
@@ -137,6 +142,7 @@ export async function createLogs(
   const authority = fixed.signed ? connection.key?.issued?.authority : undefined
   if (fixed.signed && authority === undefined)
     throw new TypeError("a signed group needs the operator's key from lockstep keys")
+  const pool = fixed.replicas === undefined ? poolOf({ manifest, classes }) : undefined
   const differences: Array<string> = []
   const { logIds } = await createGroup(connection, {
     ...safetyOf(manifest),
@@ -147,6 +153,7 @@ export async function createLogs(
     log,
     authority,
     createdFor: purposeOf(classes.actors, manifest.defaultGroup ?? group),
+    placement: pool && firstPlacementOf(pool, partitions),
     origins: fixed.origins,
     adjustment: { how: "grow", wanted: log, onDifference: (detail) => void differences.push(detail) },
   })

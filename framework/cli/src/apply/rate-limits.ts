@@ -16,7 +16,12 @@ import {
 } from "@lockstep/nats"
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
-import { type PartitionReport, type ReplicaReport, replicaSupports } from "@lockstep/runtime"
+import {
+  type PartitionReport,
+  type ReplicaReport,
+  replicaSupports,
+  partitionReportIn,
+} from "@lockstep/runtime"
 import { rateLimitsOf } from "../manifest/rate-limits.ts"
 import type { Deployment } from "../deployment/deployment.ts"
 import type { ApplyStep } from "./step.ts"
@@ -148,7 +153,7 @@ function executingReplicasOf(
   partition: number,
 ): ReadonlyArray<ReplicaReport & { readonly own: PartitionReport }> {
   return replicas.flatMap((report) => {
-    const own = report.partitions[partition]
+    const own = partitionReportIn(report, partition)
     const isStopped = !report.live || own?.waits !== undefined || own?.build?.executes === false
     return own?.caughtUp === true && own.role !== "unlisted" && !isStopped ? [{ ...report, own }] : []
   })

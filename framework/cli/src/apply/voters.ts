@@ -6,11 +6,11 @@ import { isSurgeNameFree, SURGE_NAME } from "../keys/permissions.ts"
 import type { Deployment } from "../deployment/deployment.ts"
 import {
   hasExactlyTheseVoters,
-  activeBuildIdsOf,
-  findReplicaReport,
+  describeMisconfiguration,
   describeUnreadyReplicas,
 } from "../deployment/readiness.ts"
 import type { ApplyStep } from "./step.ts"
+import { planPlacement } from "./placement.ts"
 
 /**
  * Returns the step, if any, that makes the manifest's replicas the voters. A new replica runs as a standby
@@ -28,6 +28,8 @@ export async function planVoterChanges(
       `lockstep upgrade is running: its temporary voter, ${SURGE_NAME}, responds. Nothing was changed.`,
       "wait for the upgrade to end, then run lockstep apply again",
     )
+  const placing = await planPlacement(deployment, survey)
+  if (placing !== undefined) return placing
   const run = async (): Promise<void> => {
     await changeMembership({
       ...operatorConnectionOptionsOf(manifest),
@@ -77,22 +79,6 @@ export function isMembershipChanging({ replicas, rosters }: GroupStatusSnapshot)
         quorums !== undefined && epoch > 1 && (role === "voter" ? !quorums.isFilled : quorums.foreign > 0)
       )
     })
-}
-
-/** Describes a configuration error of the replica that waiting cannot fix, if there is one. */
-function describeMisconfiguration(
-  name: string,
-  survey: GroupStatusSnapshot,
-  { classes }: Deployment,
-): string | undefined {
-  const report = findReplicaReport(name, survey)
-  if (report === undefined) return undefined
-  const builds = activeBuildIdsOf(survey)
-  if (report.mode.kind !== classes.mode.kind)
-    return `replica ${name} runs in mode ${report.mode.kind}, but the manifest's actor classes declare mode ${classes.mode.kind}`
-  if (builds.size > 0 && !builds.has(report.build))
-    return `${name} runs build ${report.build} (Node ${report.engine}), but the group runs build ${[...builds].join(" and ")} (a build id identifies the code and the Node version)`
-  return report.disk === undefined ? `${name} has no data directory` : undefined
 }
 
 function refusal(why: string): Failure {

@@ -1,5 +1,6 @@
 import type { GroupStatusSnapshot, ReplicaReportWithClockSkew } from "@lockstep/operator/readers"
-import type { PartitionReport } from "@lockstep/runtime"
+import { type PartitionReport, partitionReportIn } from "@lockstep/runtime"
+import type { Deployment } from "./deployment.ts"
 
 export function findReplicaReport(
   name: string,
@@ -41,7 +42,7 @@ function unreadyReasonOf(
   if (build.own === build.stated && !build.executes)
     return "has the same code version (build) as the group, but has not started executing calls yet"
   const isLate = survey.replicas.some(
-    ({ partitions }) => (partitions[partition]?.build?.since ?? 0) > build.since,
+    (report) => (partitionReportIn(report, partition)?.build?.since ?? 0) > build.since,
   )
   return isLate
     ? "is behind the other replicas: it has not yet processed the group's latest switch of code version (build)"
@@ -69,4 +70,20 @@ export function activeBuildIdsOf({ replicas }: GroupStatusSnapshot): ReadonlySet
       ),
     ),
   )
+}
+
+/** Describes a configuration error of the replica that waiting cannot fix, if there is one. */
+export function describeMisconfiguration(
+  name: string,
+  survey: GroupStatusSnapshot,
+  { classes }: Deployment,
+): string | undefined {
+  const report = findReplicaReport(name, survey)
+  if (report === undefined) return undefined
+  const builds = activeBuildIdsOf(survey)
+  if (report.mode.kind !== classes.mode.kind)
+    return `replica ${name} runs in mode ${report.mode.kind}, but the manifest's actor classes declare mode ${classes.mode.kind}`
+  if (builds.size > 0 && !builds.has(report.build))
+    return `${name} runs build ${report.build} (Node ${report.engine}), but the group runs build ${[...builds].join(" and ")} (a build id identifies the code and the Node version)`
+  return report.disk === undefined ? `${name} has no data directory` : undefined
 }

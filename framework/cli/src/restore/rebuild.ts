@@ -15,9 +15,10 @@ import { commonDescriptionOf, selectNames, withoutFlagsOf } from "../deployment/
 import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
 import type { Project } from "../project/project.ts"
 import { print } from "../subcommand.ts"
-import { chooseRemains, type Remains } from "./remains.ts"
+import { chooseRemains, placedSurvivorsOf, type Remains } from "./remains.ts"
 import { inspectSurvivors, retireSurvivors, runningOf } from "../deployment/survivors.ts"
 import { RestoreTarget } from "./target.ts"
+import { poolOf } from "../apply/placement.ts"
 
 interface RebuildOptions {
   readonly groups: ReadonlyArray<string>
@@ -101,6 +102,7 @@ async function planGroup(
       "start the replicas on their disks, or select other groups with --group",
     )
   }
+  const isPlaced = all.voters !== undefined
   const authority = connection.key?.issued?.authority
   const time = "the replicas' last state"
   const saved = {
@@ -110,6 +112,10 @@ async function planGroup(
     authority,
     checkpointEveryBatches: undefined,
     ...described,
+    // No replica of a placed group need have the files of the last partition.
+    ...(isPlaced && {
+      partitions: Math.max(all.partitions, ...Array.from(survivors.values(), (one) => one.partitions)),
+    }),
   } as const
   const target = await RestoreTarget.check(connection, project, { saved, source: SOURCE })
   const every = (summary: string): ReadonlyArray<RebuiltGroup> => [
@@ -131,9 +137,10 @@ async function planGroup(
     const offers = await requestFinalOffers(connection, manifest, { partition: index, ...options })
     const log = { group: target.name, partition: Partition(index) }
     const voters = all.replicas.map((one) => one.name)
-    partitions.push(
-      await chooseRemains({ connection, log, mode: target.group.classes.mode }, { offers, voters }),
-    )
+    const access = { connection, log, mode: target.group.classes.mode }
+    const pool = poolOf(target.group)
+    const found = { offers, voters }
+    partitions.push(await chooseRemains(access, pool ? placedSurvivorsOf(access, found, pool.voters) : found))
   }
   return [{ target, partitions }]
 }

@@ -56,6 +56,31 @@ export async function chooseRemains(
   return { held: chosen, summary: `${kept} ${lost}`, mayLose }
 }
 
+/**
+ * Narrows the survivors of a pool to one partition of `count` voters. Its roster is gone with the log, so any replica
+ * that has its files, or is left out, may have been a voter.
+ */
+export function placedSurvivorsOf(
+  access: PartitionAccess,
+  { offers, voters: pool }: Survivors,
+  count: number,
+): Survivors {
+  const holders = new Map([...offers].filter(([, { logId }]) => logId !== undefined))
+  if (holders.size === 0)
+    throw refusal(
+      access,
+      "no replica has the partition's files",
+      "start its replicas on their disks, or restore a backup",
+    )
+  const leftOut = pool.filter((name) => !offers.has(name))
+  const voters = [...holders.keys(), ...leftOut]
+  return {
+    // Only the operator's choice may lower the number of replicas that must agree.
+    offers: leftOut.length > 0 ? holders : offers,
+    voters: voters.length < count ? [...voters, "a lost disk"] : voters,
+  }
+}
+
 /** Chooses the newest checkpoint that enough state machine replicas hold with the same digest. */
 async function agreedOf(
   access: PartitionAccess,

@@ -7,7 +7,7 @@ import {
   formatExecution,
   type ReplicationMode,
 } from "@lockstep/replication"
-import { replicaSupports, ask, type GroupPlace, LIFT } from "@lockstep/runtime"
+import { replicaSupports, ask, type GroupPlace, LIFT, partitionReportIn } from "@lockstep/runtime"
 import { appendAsOperator, readCertificates } from "@lockstep/operator"
 import { collectGroupStatus, type GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
@@ -119,7 +119,10 @@ export function checkSkip(
   if (seq <= log.durableSeq || seq < log.firstSeq)
     throw refusal(`a durable checkpoint covers the call ${call}, so skipping it could stop the group`, next)
   const past = (survey.rosters[partition]?.voters ?? []).filter((voter) => {
-    const report = survey.replicas.find(({ replica }) => replica === voter)?.partitions[partition]
+    const report = partitionReportIn(
+      survey.replicas.find(({ replica }) => replica === voter),
+      partition,
+    )
     // A replica whose build is not active reads entries without executing them.
     return report !== undefined && report.applied >= seq && report.build?.executes !== false
   })

@@ -5,7 +5,7 @@ import { describeGroup } from "@lockstep/nats"
 import { PreUpgradeCheckRunner } from "@lockstep/operator"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import type { OutcomeDifference, BuildVerifierStatus } from "@lockstep/replication"
-import { type CandidateBuild, until, TrialOverrun } from "@lockstep/runtime"
+import { type CandidateBuild, until, TrialOverrun, partitionReportIn } from "@lockstep/runtime"
 import type { Deployment } from "../deployment/deployment.ts"
 import { activeBuildIdsOf, findReplicaReport } from "../deployment/readiness.ts"
 import { hasMessaging } from "../manifest/links.ts"
@@ -188,7 +188,7 @@ async function findStartPositions(deployment: Deployment): Promise<ReadonlyArray
   let found: ReadonlyArray<number> = []
   const obstacles = await deployment.waitFor(({ logs, replicas }) => {
     found = logs.map(({ partition, firstSeq }) => {
-      const reports = replicas.flatMap(({ partitions }) => partitions[partition] ?? [])
+      const reports = replicas.flatMap((report) => partitionReportIn(report, partition) ?? [])
       const positions = reports.flatMap(({ build, durable }) =>
         build?.executes === true ? Math.max(durable, build.since) : [],
       )

@@ -84,7 +84,9 @@ async function warnOfMovesFrom(
     if (!types.includes(type)) continue
     const data = census.classes.find((one) => one.type === type)
     // With more replicas than copies, each replica stores only a part of the actors.
-    const isPartial = classes.mode.traits.decides === "quorum" && replicas.length > classes.mode.replicas
+    const isPartial =
+      (manifest.voters !== undefined || classes.mode.traits.decides === "quorum") &&
+      replicas.length > classes.mode.replicas
     const left = data === undefined ? "all its actors" : describeClassData(data, { isPartial })
     if (left === "") continue
     printStderr(

@@ -1,5 +1,6 @@
 import { type ActorClass, defineActor } from "@lockstep/actor"
-import { UnknownGroup } from "@lockstep/nats"
+import { GroupName } from "@lockstep/core"
+import { describeGroup, UnknownGroup } from "@lockstep/nats"
 import { type GroupStatusSnapshot, describeStuckCall, stuckCallsOf } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import {
@@ -14,6 +15,7 @@ import { findReplicaReport, hasExactlyTheseVoters } from "../deployment/readines
 import { isSurgeVoter } from "../apply/voters.ts"
 import type { UpgradeTarget } from "./target.ts"
 import { printable } from "../terminal.ts"
+import { poolOf } from "../apply/placement.ts"
 
 /** One existing group of an upgrade. */
 export interface GroupUpgrade {
@@ -25,6 +27,8 @@ export interface GroupUpgrade {
   readonly release: string | undefined
   /** The group's state before the upgrade changed anything. */
   readonly before: GroupStatusSnapshot
+  /** Whether each partition has voters of its own. An upgrade never changes those. */
+  readonly isPlaced: boolean
   /** Starts a message about this group. Empty if the project has only one. */
   readonly label: string
 }
@@ -47,7 +51,18 @@ export async function planUpgrade({ groups, release }: UpgradeTarget): Promise<U
       const candidate = await candidateBuildOf(deployment.classes.actors, name)
       const label = groups.length === 1 ? "" : `${deployment.manifest.group}: `
       const build = candidate.build.digest.slice(0, 8)
-      return [{ deployment, candidate, build, release: release?.id, before, label }]
+      const { placement } = await describeGroup(deployment.connection, GroupName(before.group))
+      return [
+        {
+          deployment,
+          candidate,
+          build,
+          release: release?.id,
+          before,
+          isPlaced: placement !== undefined,
+          label,
+        },
+      ]
     }),
   )
   const existing = surveyed.flat()
@@ -95,7 +110,8 @@ export function permanentVotersOf({ deployment, before }: GroupUpgrade): Readonl
 }
 
 /** Returns the manifest's replicas that are not voters yet. */
-export function newcomersOf({ deployment, before }: GroupUpgrade): ReadonlyArray<string> {
+export function newcomersOf({ deployment, before, isPlaced }: GroupUpgrade): ReadonlyArray<string> {
+  if (isPlaced) return []
   const isVoter = (name: string): boolean =>
     before.rosters.every(({ voters }) => voters.some((voter) => voter === name))
   return deployment.names.filter((name) => !isVoter(name))
@@ -105,7 +121,8 @@ export function newcomersOf({ deployment, before }: GroupUpgrade): ReadonlyArray
 export function checkRollable(group: GroupUpgrade): void {
   const { deployment, before, label } = group
   const { mode } = deployment.classes
-  checkVoters(group)
+  if (group.isPlaced) checkPool(group)
+  else checkVoters(group)
   const [stuck] = stuckCallsOf(before).map(describeStuckCall)
   // The running build must finish its part of the log before another can take over.
   if (stuck !== undefined)
@@ -125,6 +142,15 @@ export function checkRollable(group: GroupUpgrade): void {
     )
 }
 
+function checkPool(group: GroupUpgrade): void {
+  const removed = permanentVotersOf(group).filter((name) => !group.deployment.names.includes(name))
+  if (removed.length > 0)
+    throw refusal(
+      `${group.label}partitions are still placed on ${removed.join(", ")}, which the manifest does not list`,
+      "run lockstep apply, then lockstep upgrade",
+    )
+}
+
 /** An upgrade changes the voters only to add replicas of the new build, which `lockstep apply` refuses. */
 function checkVoters(group: GroupUpgrade): void {
   const { deployment, before, build, label } = group
@@ -136,6 +162,11 @@ function checkVoters(group: GroupUpgrade): void {
   const newcomers = newcomersOf(group)
   const others = newcomers.filter((name) => findReplicaReport(name, before)?.build !== build)
   const hasNewBuild = deployment.names.some((name) => findReplicaReport(name, before)?.build === build)
+  if (poolOf(deployment) !== undefined)
+    throw refusal(
+      `${label}the manifest places the group on other replicas than its current voters`,
+      "run lockstep apply first. If the replicas run an earlier version of Lockstep, upgrade with the earlier manifest",
+    )
   if (others.length === 0 && hasNewBuild) return
   const alternative = `. If ${others.join(" and ")} cannot run the group's current build, start ${others.length === 1 ? "it" : "them"} with the new build and run only lockstep upgrade`
   throw refusal(

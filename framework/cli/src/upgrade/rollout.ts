@@ -1,4 +1,5 @@
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
+import { partitionReportIn } from "@lockstep/runtime"
 import { activeBuildIdsOf, describeUnreadyReplicas, findReplicaReport } from "../deployment/readiness.ts"
 import { print } from "../subcommand.ts"
 import type { GroupWatch, SurveyedGroup } from "./group-watch.ts"
@@ -126,8 +127,11 @@ export function outdatedReplicas(all: ReadonlyArray<SurveyedGroup>): ReadonlyArr
 function describeAvailability({ group, survey }: SurveyedGroup): ReadonlyArray<string> {
   const { names, classes } = group.deployment
   if (classes.mode.traits.decides !== "votes") return []
-  const { length } = names.filter(
-    (name) => findReplicaReport(name, survey)?.partitions.every(({ build }) => build?.executes) === true,
+  const executesIn = (partition: number) => (name: string) =>
+    names.includes(name) &&
+    partitionReportIn(findReplicaReport(name, survey), partition)?.build?.executes === true
+  const length = Math.min(
+    ...survey.rosters.map(({ voters }, index) => voters.filter(executesIn(index)).length),
   )
   const builds = [...activeBuildIdsOf(survey)].join(" and ")
   return [

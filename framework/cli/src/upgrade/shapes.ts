@@ -99,7 +99,9 @@ async function checkClassSet(group: GroupUpgrade, project: ReadonlyArray<ActorCl
     )
   const data = census.classes.filter(({ type }) => leaving.includes(type))
   const found = removalRefusalOf(data, { group: manifest.group, project })
-  const isSpread = classes.mode.traits.decides === "quorum" && before.replicas.length > classes.mode.replicas
+  const isSpread =
+    (group.isPlaced || classes.mode.traits.decides === "quorum") &&
+    before.replicas.length > classes.mode.replicas
   if (found !== undefined)
     throw refusal(
       `${label}${found.sentence}${isSpread ? " on one of its replicas" : ""}`,

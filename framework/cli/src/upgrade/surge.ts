@@ -134,7 +134,17 @@ export function chooseSurgeGroups(
   for (const { deployment, label, before, build } of groups)
     if (deployment.names.length === 1 && before.replicas.some((one) => one.build !== build))
       printStderr(`${label}Calls will wait while the only replica restarts.`)
-  const needy = groups.filter(wouldPause)
+  // One process cannot host the partitions of a whole pool.
+  for (const { deployment, label, before, build } of groups.filter(({ isPlaced }) => isPlaced)) {
+    const { quorum, traits } = deployment.classes.mode
+    const isNarrow =
+      traits.decides === "votes" && before.rosters.some(({ voters }) => voters.length < 2 * quorum)
+    if (isNarrow && before.replicas.some((one) => one.build !== build))
+      printStderr(
+        `${label}The calls of each partition will wait while one of its voters starts. voters: ${2 * quorum} avoids that.`,
+      )
+  }
+  const needy = groups.filter((group) => !group.isPlaced && wouldPause(group))
   const missing = loginFilesOf(manifest, SURGE_HOLDER).find((file) => !existsSync(file))
   if (needy.length === 0 || (isSurgeNameFree(manifest) && missing === undefined)) return needy
   const why = isSurgeNameFree(manifest)

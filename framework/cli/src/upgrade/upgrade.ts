@@ -1,5 +1,6 @@
 import { Failure } from "@lockstep/operator/text"
 import { acceptWorkflowCalls, findOutdatedLinks } from "../apply/messaging.ts"
+import { evenOutPrimaries } from "../apply/placement.ts"
 import { announceDeployment } from "../deployment/address.ts"
 import type { Deployment } from "../deployment/deployment.ts"
 import { readManifest } from "../manifest/read.ts"
@@ -52,6 +53,7 @@ export async function upgradeProject(options: UpgradeOptions): Promise<void> {
     const watch = new GroupWatch(groups, timeoutMs, interruptionSignal())
     const restarter = new Restarter(manifest, { template, release, timeoutMs })
     await new Rollout({ target, groups, surged, watch, restarter }).run()
+    for (const { deployment } of groups) await evenOutPrimaries(deployment)
     for (const { deployment, build } of groups) print(`${deployment.manifest.group} runs build ${build}`)
     const previous = previousReleaseOf(groups)
     const before = previous === undefined ? "" : ` The previous release was ${previous}.`

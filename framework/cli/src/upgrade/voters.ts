@@ -42,7 +42,11 @@ export async function replaceVoters(group: GroupUpgrade, watch: GroupWatch): Pro
 /** Whether an interrupted upgrade has left its surge voter, or half of a roster change, in the group. */
 export function hasLeftovers(group: GroupUpgrade): boolean {
   const { deployment, before } = group
-  if (deployment.classes.mode.traits.decides !== "votes" || describeVoterChange(group) !== undefined)
+  if (
+    group.isPlaced ||
+    deployment.classes.mode.traits.decides !== "votes" ||
+    describeVoterChange(group) !== undefined
+  )
     return false
   return !hasExactlyTheseVoters(deployment.names, before) || isMembershipChanging(before)
 }

@@ -185,10 +185,12 @@ export async function createGroup(
     readonly origins?: ReadonlyArray<LogOrigin> | undefined
   },
 ): Promise<GroupDescriptor> {
-  const { group, replicas, partitions, log, adjustment, placement } = options
+  const { group, partitions, log, adjustment, placement } = options
   checkCounts(options)
   checkLogSizes(log)
   let { authority } = options
+  // Only a caller that knows the placement may add the missing logs of a placed group.
+  let isPlacedElsewhere = false
   const idPrefix = options.origins === undefined ? "" : REPLACING_LOG_PREFIX
   const configOf = (index: number) =>
     logStreamConfig(group, Partition(index), log, {
@@ -196,22 +198,14 @@ export async function createGroup(
         logId: idPrefix + randomUUID(),
         ...(authority !== undefined && { authority }),
       }),
-      [INITIAL_REPLICAS_METADATA_KEY]: (placement?.founders[index] ?? replicas).join(","),
-      ...(placement &&
-        index === 0 && { [META.voters]: String(placement.voters), [META.pool]: replicas.join(",") }),
-      [START_MARKERS_ENABLED_METADATA_KEY]: "1",
-      [META.semantics]: String(SEMANTICS_VERSION),
-      [META.partitions]: String(partitions),
-      [META.checkpoints]: String(options.checkpointEveryBatches),
-      [META.checkpointBytes]: String(checkpointEveryBytes(log)),
-      ...purposeMetadataOf(options.createdFor),
-      ...originMetadataOf(options.origins?.[index]),
+      ...settingsMetadataOf(options, index),
     })
   // Reject unsafe settings even if JetStream is currently unavailable.
   checkLogConfig(configOf(0) as Parameters<typeof checkLogConfig>[0], options) // has every field that is checked
   for (let index = 0; index < partitions; index++) {
     const config = { ...configOf(index), first_seq: options.origins?.[index]?.firstSeq ?? 0 }
     const found = await readStreamInfo(connection, config.name)
+    if (found === undefined && isPlacedElsewhere) continue
     if (found === undefined) await addStream(connection, config)
     else if (adjustment !== undefined) {
       if (index === 0) checkSameGroup(found, options)
@@ -229,11 +223,28 @@ export async function createGroup(
     const first = await awaitLog(connection, group, Partition(0), options)
     checkSameGroup(first, options)
     authority = parseLogIdentity(first.config.metadata).authority
+    isPlacedElsewhere = placement === undefined && placedVotersOf(first.config.metadata) !== undefined
   }
   return describeGroup(connection, group, options)
 }
 
 type RequestedGroup = Parameters<typeof createGroup>[1]
+
+function settingsMetadataOf(options: RequestedGroup, index: number): Readonly<Record<string, string>> {
+  const { replicas, partitions, log, placement } = options
+  return {
+    [INITIAL_REPLICAS_METADATA_KEY]: (placement?.founders[index] ?? replicas).join(","),
+    ...(placement &&
+      index === 0 && { [META.voters]: String(placement.voters), [META.pool]: replicas.join(",") }),
+    [START_MARKERS_ENABLED_METADATA_KEY]: "1",
+    [META.semantics]: String(SEMANTICS_VERSION),
+    [META.partitions]: String(partitions),
+    [META.checkpoints]: String(options.checkpointEveryBatches),
+    [META.checkpointBytes]: String(checkpointEveryBytes(log)),
+    ...purposeMetadataOf(options.createdFor),
+    ...originMetadataOf(options.origins?.[index]),
+  }
+}
 
 function checkCounts({ partitions, checkpointEveryBatches }: RequestedGroup): void {
   if (!Number.isSafeInteger(partitions) || partitions < 1 || partitions > PARTITIONS_MAX)

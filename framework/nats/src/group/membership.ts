@@ -9,7 +9,12 @@ import {
 import { append, type AppendResult } from "../log/append.ts"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
 import { readEnvelopes } from "../log/envelopes.ts"
-import { rosterMetadataOf, rosterFromMetadata, type RosterWithLogPosition } from "../log/roster-metadata.ts"
+import {
+  PROPOSED_ROSTER_METADATA_KEY,
+  rosterMetadataOf,
+  rosterFromMetadata,
+  type RosterWithLogPosition,
+} from "../log/roster-metadata.ts"
 import { jetStreamManagerOf } from "../log/stream.ts"
 import { updateStream } from "../log/stream-update.ts"
 import { entrySubject, streamName } from "../log/subjects.ts"
@@ -59,6 +64,17 @@ export async function readCurrentRosterFromLog(
       current = { roster: envelope.roster, since: seq, before: current.roster }
   }
   return current
+}
+
+/** Records the roster that the operator is about to append, or that there is none. Rejects with LogUnavailable. */
+export function proposeRoster(
+  connection: Connection,
+  log: LogRef,
+  roster: Roster | undefined,
+): Promise<void> {
+  return updateStream(connection, streamName(log.group, log.partition), ({ metadata }) => ({
+    metadata: { ...metadata, [PROPOSED_ROSTER_METADATA_KEY]: JSON.stringify(roster) ?? "" },
+  }))
 }
 
 /** Appends a roster change to the log as the operator. */

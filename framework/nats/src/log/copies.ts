@@ -33,6 +33,7 @@ export interface ServerLogCopyState {
 export async function readServerLogCopyStates(
   connection: Connection,
   { group, partitions }: { readonly group: GroupName; readonly partitions: number },
+  isWanted: (partition: number) => boolean = () => true,
 ): Promise<ReadonlyArray<ReadonlyArray<ServerLogCopyState>>> {
   const replies = await requestStreamDetails(connection)
   const read = async (name: string): Promise<ReadonlyArray<ServerLogCopyState>> => {
@@ -48,7 +49,9 @@ export async function readServerLogCopyStates(
     return [copyOf(leader, info, "leads"), ...others]
   }
   return Promise.all(
-    Array.from({ length: partitions }, (_, index) => read(streamName(group, Partition(index)))),
+    Array.from({ length: partitions }, async (_, index) =>
+      isWanted(index) ? await read(streamName(group, Partition(index))) : [],
+    ),
   )
 }
 

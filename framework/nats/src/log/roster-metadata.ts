@@ -6,6 +6,8 @@ import { Epoch, initialRoster, Malformed, ReplicaId, type Roster } from "@lockst
 /** Stream metadata key for the replicas that the group was created with. */
 export const INITIAL_REPLICAS_METADATA_KEY = "lockstep.replicas"
 const ROSTER_KEY = "lockstep.roster"
+/** Stream metadata key for the roster that an operator is about to append. Empty or absent if there is none. */
+export const PROPOSED_ROSTER_METADATA_KEY = "lockstep.proposed_roster"
 
 /**
  * A roster, and in `since` the position of the log entry that introduced it. `since` is undefined if the
@@ -42,6 +44,18 @@ export function rosterFromMetadata(metadata?: Readonly<Record<string, string>>):
 export function parseRosterMetadata(metadata: Readonly<Record<string, string>> = {}): RosterWithLogPosition {
   const text = metadata[ROSTER_KEY]
   if (text === undefined) return { roster: initialRoster(initialReplicasOf(metadata)), since: undefined }
+  return parseRoster(ROSTER_KEY, text)
+}
+
+/** Returns the successor of the metadata's roster, if an operator has proposed one. The log may or may not have it. */
+export function proposedRosterOf(metadata: Readonly<Record<string, string>> = {}): Roster | undefined {
+  const text = metadata[PROPOSED_ROSTER_METADATA_KEY] ?? ""
+  if (text === "") return undefined
+  const { roster } = parseRoster(PROPOSED_ROSTER_METADATA_KEY, text)
+  return roster.epoch === rosterFromMetadata(metadata).epoch + 1 ? roster : undefined
+}
+
+function parseRoster(key: string, text: string): RosterWithLogPosition {
   try {
     const { epoch, voters, standbys, previous, since } = JSON.parse(text) as Roster & { since?: number } // every field is validated below
     const roster = {
@@ -52,7 +66,7 @@ export function parseRosterMetadata(metadata: Readonly<Record<string, string>> =
     }
     return { roster, since: Number.isSafeInteger(since) ? since : undefined }
   } catch {
-    throw new Malformed(`the replica list in stream metadata ${ROSTER_KEY} is invalid: ${text.slice(0, 200)}`)
+    throw new Malformed(`the replica list in stream metadata ${key} is invalid: ${text.slice(0, 200)}`)
   }
 }
 

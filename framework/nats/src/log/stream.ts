@@ -8,7 +8,7 @@ import {
 import { PermissionViolationError } from "@nats-io/transport-node"
 import type { GroupName, Partition, Roster } from "@lockstep/core"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
-import { parseRosterMetadata } from "./roster-metadata.ts"
+import { parseRosterMetadata, proposedRosterOf } from "./roster-metadata.ts"
 import { parseLogIdentity } from "../auth/signed-log.ts"
 import { streamName } from "./subjects.ts"
 
@@ -26,6 +26,7 @@ export async function readStreamState(
   readonly lastSeq: number
   readonly roster: Roster
   readonly rosterSince: number | undefined
+  readonly proposedRoster: Roster | undefined
   /**
    * Whether the stream has a leader that is in contact with a majority. If false, the result may come from a
    * partitioned server and be stale.
@@ -50,6 +51,7 @@ export async function readStreamState(
     lastSeq,
     roster,
     rosterSince,
+    proposedRoster: proposedRosterOf(metadata),
     isLed: isLed(info),
     isBusy: isBusy(info),
     hosts: hostsOf(info),

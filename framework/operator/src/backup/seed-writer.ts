@@ -77,7 +77,7 @@ export async function releaseSeeds(connection: Connection, group: GroupName): Pr
   const logs = await Promise.all(
     logIds.map((_, index) => readStreamInfo(connection, streamName(group, Partition(index)))),
   )
-  const seeded = logs.flatMap((log, index) => (originFromMetadata(log?.config.metadata)?.seed ? index : []))
+  const seeded = logs.map((log) => originFromMetadata(log?.config.metadata)?.seed !== undefined)
   const replicas = [...new Set(rosters.flatMap(({ voters }) => voters))]
   const offers = await ask(
     OFFER,
@@ -85,8 +85,10 @@ export async function releaseSeeds(connection: Connection, group: GroupName): Pr
     { _tag: "Inspect" },
     { replicas, timeoutMs: OFFER_TIMEOUT_MS },
   )
-  const settled = [...offers.values()].filter(
-    ({ logId, durable }) => logId === logIds[0] && seeded.every((index) => (durable?.[index] ?? 0) > 0),
-  )
-  if (settled.length === replicas.length) await purgeSeeds(connection, group)
+  const isStored = (partition: number, voter: string): boolean => {
+    const { logId, durable } = offers.get(voter) ?? {}
+    return logId === logIds[0] && (!seeded[partition] || (durable?.[partition] ?? 0) > 0)
+  }
+  if (rosters.every(({ voters }, partition) => voters.every((voter) => isStored(partition, voter))))
+    await purgeSeeds(connection, group)
 }

@@ -1,7 +1,14 @@
 import type { GroupName, ReplicaId, Roster } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
 import { awaitedReplicas } from "@lockstep/replication"
-import { ask, PEER_REPORT_TIMEOUT_MS, type ReplicaReport, STATUS, until } from "@lockstep/runtime"
+import {
+  ask,
+  PEER_REPORT_TIMEOUT_MS,
+  type ReplicaReport,
+  STATUS,
+  until,
+  partitionReportIn,
+} from "@lockstep/runtime"
 
 const SURVEY_MS = 1000
 
@@ -36,7 +43,7 @@ export function awaitedReplicasOf(
 ): ReadonlyArray<ReadonlyArray<ReplicaId>> {
   return rosters.map(({ voters }, partition) =>
     awaitedReplicas(
-      reports.flatMap(({ partitions }) => partitions[partition] ?? []),
+      reports.flatMap((report) => partitionReportIn(report, partition) ?? []),
       voters,
     ),
   )

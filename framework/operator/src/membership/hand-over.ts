@@ -98,11 +98,11 @@ export async function handOver(options: HandOverOptions): Promise<ReadonlyMap<Pa
 const DEADLINE_MS = 10_000
 
 /** Resends the hand-over request until `to` confirms that it is the primary. Returns its term. */
-async function requestHandOver(
+export async function requestHandOver(
   connection: Connection,
   log: LogRef,
   to: ReplicaId,
-  deadlineMs: number,
+  deadlineMs = DEADLINE_MS,
 ): Promise<number> {
   const views = await ask(HAND_OVER, { connection, ...log }, to, {
     timeoutMs: deadlineMs,

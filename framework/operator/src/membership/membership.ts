@@ -11,15 +11,12 @@ import {
   checkSigningKey,
   type Connection,
   type ConnectionOptions,
-  writeRosterToStreamMetadata,
   describeGroup,
   type GroupDescriptor,
   type LogRef,
-  LogUnavailable,
   openConnection,
   readRosterFromStreamMetadata,
   readCurrentRosterFromLog,
-  appendRosterChange,
   streamName,
   readStreamState,
 } from "@lockstep/nats"
@@ -28,6 +25,14 @@ import { parseReplicaIds, PEER_REPORT_TIMEOUT_MS, subscribeToPeerReports, until 
 import { RebalanceMonitor, MoveRefused } from "./rebalance.ts"
 import { MultiMasterMembershipMonitor } from "./site-change-monitor.ts"
 import { findAwaitedReplicas } from "./awaited-replicas.ts"
+import { carryOutPlacement, moveOf } from "./place-group.ts"
+import {
+  commitRoster,
+  copyUntilCurrent,
+  type Membership,
+  type MembershipChange,
+  newerRoster,
+} from "./roster-commit.ts"
 
 /** Options for {@link changeMembership}. */
 export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name"> {
@@ -44,7 +49,12 @@ export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name">
   /** The complete list of standbys (replicas that follow without voting) after the change. Default: none. */
   readonly standbys?: ReadonlyArray<string>
   /**
-   * For `leaderless` and `multiMaster`: time to wait for actors to move to their new replicas, in
+   * The partition to move to `voters`. Required in a placed group, which has no standbys, and refused in any other.
+   * The call does not check hosts and zones, and rejects like `placeGroup()`.
+   */
+  readonly partition?: number
+  /**
+   * For a placed group, `leaderless` and `multiMaster`: time to wait for actors to move to their new replicas, in
    * milliseconds. They keep moving after the deadline. Default: 120,000.
    */
   readonly deadlineMs?: number
@@ -114,31 +124,6 @@ export class MarginTooSmall extends Error {
 }
 
 /**
- * Another operator changed the membership concurrently, to a different roster.
- *
- * Effect: The requested change was not applied to this partition.
- *
- * Remedy: Review `roster`, then call `changeMembership()` again if needed.
- */
-export class MembershipConflict extends Error {
-  readonly _tag = "MembershipConflict"
-  override readonly name = "MembershipConflict"
-  /** The partition with the conflict. */
-  readonly partition: Partition
-  /** The roster that the other operator set. */
-  readonly roster: Roster
-
-  constructor(partition: Partition, roster: Roster) {
-    const { epoch, voters, standbys } = roster
-    super(
-      `Another operator changed the membership of partition ${partition} concurrently, so your change was not applied to that partition. The voters are now ${voters.join(", ")} (standbys: ${standbys.join(", ") || "none"}; membership epoch ${epoch}). Retry if you still need your change.`,
-    )
-    this.partition = partition
-    this.roster = roster
-  }
-}
-
-/**
  * Replaces a group's voters and standbys. A replica that is left out is fenced: its messages stop counting.
  * Idempotent: does nothing if the membership already matches, and completes an interrupted change.
  *
@@ -190,7 +175,14 @@ export async function changeMembership(options: ChangeMembershipOptions): Promis
     checkSigningKey(connection.key, descriptor, "operator")
     const { rosters } = descriptor
     const logs = rosters.map((_, index) => ({ group, partition: Partition(index) }))
-    if (mode.uses.includes("log")) await changeVoters(connection, logs, { wanted, mode, group, rosters })
+    if (descriptor.placement !== undefined || options.partition !== undefined)
+      await moveOnePartition(connection, descriptor, {
+        wanted,
+        mode,
+        deadlineMs,
+        partition: options.partition,
+      })
+    else if (mode.uses.includes("log")) await changeVoters(connection, logs, { wanted, mode, group, rosters })
     else if (mode.moves === undefined) await changeSites(connection, descriptor, { wanted, mode, deadlineMs })
     else await rebalanceActors(connection, logs, { wanted, mode, moves: mode.moves, deadlineMs })
     return await describeGroup(connection, group)
@@ -199,19 +191,9 @@ export async function changeMembership(options: ChangeMembershipOptions): Promis
   }
 }
 
-type Membership = Omit<Roster, "epoch">
-
 const POLL_MS = 20
-const MAYBE_RECORDED = "The membership change may or may not have been recorded."
-const RETRY_ADVICE =
-  "Check that the NATS servers are running and accept writes from this user, then retry the membership change."
 const STILL_AWAITED =
   "was removed, but the election of a primary still waits for it, because it may hold acknowledged writes that no voter has (to give up its data, first repeat the change that removed it)"
-/**
- * Maximum number of attempts to append a membership change to the log. An attempt is repeated if the entry
- * does not appear in the log.
- */
-const APPEND_ATTEMPTS_MAX = 5
 /**
  * Default time to wait for actors to move to their new replicas after a membership change. If a removed
  * replica is unreachable, the remaining replicas wait a while for it before they proceed. This deadline is
@@ -219,10 +201,28 @@ const APPEND_ATTEMPTS_MAX = 5
  */
 const REBALANCE_DEADLINE_MS = 120_000
 
-/** The change that is applied to every partition. */
-interface MembershipChange {
-  readonly wanted: Membership
-  readonly mode: ReplicationMode
+function moveOnePartition(
+  connection: Connection,
+  group: GroupDescriptor,
+  change: MembershipChange & { readonly deadlineMs: number; readonly partition: number | undefined },
+): Promise<void> {
+  const { wanted, mode, partition = -1 } = change
+  const roster = group.rosters[partition]
+  if (group.placement === undefined)
+    throw new TypeError(
+      `Group ${group.group} is not placed, so all its partitions have the same voters. Nothing was changed. Omit \`partition\`, or call placeGroup().`,
+    )
+  if (roster === undefined || wanted.standbys.length > 0)
+    throw new TypeError(
+      `Group ${group.group} is placed, so each partition has its own voters. Nothing was changed. Call placeGroup(), or pass a \`partition\` from 0 to ${group.partitions - 1} and no \`standbys\`.`,
+    )
+  checkVoters(wanted.voters, mode.holders)
+  const pool = { mode, replicas: wanted.voters, voters: group.placement.voters }
+  return carryOutPlacement(
+    connection,
+    { group, pool, moves: [moveOf(Partition(partition), roster, wanted.voters)] },
+    change,
+  )
 }
 
 /**
@@ -349,10 +349,6 @@ function reportedRoster(
   return { epoch: Epoch(Math.max(1, epochs[quorum - 1] ?? 0)), voters: [], standbys: [] }
 }
 
-function newerRoster(roster: Roster, other: Roster): Roster {
-  return other.epoch > roster.epoch ? other : roster
-}
-
 /** The replicas' status reports, and the log's last position when collection started. */
 interface CollectedReports {
   readonly heard: ReadonlyMap<ReplicaId, PeerReport>
@@ -413,72 +409,4 @@ async function collectReports(
  */
 function isFit(report: PeerReport | undefined, lastSeq: number): boolean {
   return report !== undefined && report.seq >= lastSeq && !report.onProbation
-}
-
-/**
- * Appends the requested roster to the log, unless the log already has that roster and `isRepeated` is not set.
- * Then copies the roster to the NATS stream's metadata.
- */
-async function commitRoster(
-  connection: Connection,
-  log: LogRef,
-  asked: MembershipChange & { readonly known: Roster; readonly isRepeated?: boolean },
-): Promise<void> {
-  const { wanted, known, mode, isRepeated = false } = asked
-  const { quorum } = mode
-  const isWanted = (roster: Roster): boolean =>
-    isSameMembership(wanted, roster) && (!isRepeated || roster.epoch > known.epoch)
-  const copy = newerRoster(await readRosterFromStreamMetadata(connection, log), known)
-  let { roster: current } = await readCurrentRosterFromLog(connection, log, copy, quorum)
-  // A rebalance may only start from the roster whose own rebalance was verified as complete.
-  if (mode.moves !== undefined && current.epoch > known.epoch && !isWanted(current))
-    throw new MembershipConflict(log.partition, current)
-  const before = current
-  for (let left = APPEND_ATTEMPTS_MAX; left > 0 && !isWanted(current); left--) {
-    // Retrying is safe: a duplicate entry takes effect only once.
-    const result = await appendRosterChange(connection, log, nextRoster(before, wanted))
-    if (result._tag === "Refused")
-      throw new LogUnavailable(connection.nats.getServer(), result.detail, RETRY_ADVICE, MAYBE_RECORDED)
-    current = (await readCurrentRosterFromLog(connection, log, current, quorum)).roster
-    if (current.epoch > before.epoch) break
-  }
-  // Also copies another operator's roster: any operator completes an interrupted change.
-  if (current.voters.length > 0) await copyUntilCurrent(connection, log, current, mode)
-  if (current.epoch === before.epoch && !isWanted(current))
-    throw new LogUnavailable(
-      connection.nats.getServer(),
-      "NATS did not confirm that the membership change was written to the log",
-      RETRY_ADVICE,
-      MAYBE_RECORDED,
-    )
-  if (!isWanted(current)) throw new MembershipConflict(log.partition, current)
-}
-
-function nextRoster(current: Roster, wanted: Membership): Roster {
-  return { epoch: Epoch(current.epoch + 1), ...wanted }
-}
-
-/**
- * Copies the latest roster from the log to the NATS stream's metadata. After each write, compares the
- * metadata with the log again and repeats if they differ, because a concurrent operator may have written an
- * older roster.
- */
-async function copyUntilCurrent(
-  connection: Connection,
-  log: LogRef,
-  known: Roster,
-  { quorum, moves }: ReplicationMode,
-): Promise<Roster> {
-  for (;;) {
-    const copy = await readRosterFromStreamMetadata(connection, log)
-    const found = await readCurrentRosterFromLog(connection, log, copy, quorum)
-    const stated: typeof found =
-      known.epoch > found.roster.epoch ? { roster: known, since: undefined } : found
-    if (stated.roster.epoch === copy.epoch) return copy
-    const previous = moves && stated.before?.voters
-    await writeRosterToStreamMetadata(connection, log, {
-      ...stated,
-      roster: { ...stated.roster, ...(previous && { previous }) },
-    })
-  }
 }

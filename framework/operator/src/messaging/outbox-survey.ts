@@ -10,6 +10,7 @@ import {
   type ReplicaReport,
   STATUS,
   replicaSupports,
+  partitionReportIn,
 } from "@lockstep/runtime"
 
 /** The facts about a group that its links record, as a majority of its voters report them. */
@@ -126,7 +127,7 @@ export class OutboxSurvey implements Disposable {
   }
 
   #committedOf(report: ReplicaReport, partition: Partition, lastSeq: number): MessagingReport | undefined {
-    const { messaging, term, applied = 0 } = report.partitions[partition] ?? {}
+    const { messaging, term, applied = 0 } = partitionReportIn(report, partition) ?? {}
     if (!Number.isSafeInteger(messaging?.settings?.revision) || messaging === undefined) return undefined
     const { settings, position, committed = -1 } = messaging
     // Under load, the newest position is never committed. A new term may use a position again.

@@ -181,7 +181,8 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
     // Check every partition first, so none stops executing unless all can be upgraded.
     await Promise.all(partitions.map((each) => each.prepare(versions)))
     const leaving = partitions.find((each) => each.omittedFrom(versions).length > 0)
-    await leaving?.checkRemoval(versions, { quorum, accept: options.accept ?? [] })
+    const voters = [...new Set(partitions.flatMap((each) => each.voters))]
+    await leaving?.checkRemoval(versions, { voters, quorum, accept: options.accept ?? [] })
     return await Promise.all(partitions.map((each) => each.upgrade(versions)))
   } finally {
     await connection.close()
@@ -268,6 +269,10 @@ class PartitionUpgrade {
     return this.#seq
   }
 
+  get voters(): ReadonlyArray<ReplicaId> {
+    return this.#options.voters
+  }
+
   /** Returns the classes of the current schema that `wanted` lacks. */
   omittedFrom(wanted: Versions): ReadonlyArray<string> {
     return [...this.#current.versions.keys()].filter((type) => !wanted.has(type))
@@ -276,9 +281,17 @@ class PartitionUpgrade {
   /** Rejects with UpgradeRefused unless the classes that `wanted` lacks may leave all partitions of the group. */
   async checkRemoval(
     wanted: Versions,
-    { quorum, accept }: { readonly quorum: number; readonly accept: ReadonlyArray<AcceptedRisk> },
+    {
+      voters,
+      quorum,
+      accept,
+    }: {
+      readonly voters: ReadonlyArray<ReplicaId>
+      readonly quorum: number
+      readonly accept: ReadonlyArray<AcceptedRisk>
+    },
   ): Promise<void> {
-    const [types, { voters }, { group }] = [this.omittedFrom(wanted), this.#options, this.#log]
+    const [types, { group }] = [this.omittedFrom(wanted), this.#log]
     if (types.every((type) => type === OUTBOX_CLASS.type))
       throw this.#refusal(
         "messaging cannot be turned off",

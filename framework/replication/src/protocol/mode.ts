@@ -510,8 +510,15 @@ export type ClientInput<Call> =
   /**
    * Delivers the roster that a `Refresh` output requested. It may be the same as the roster that the client
    * already has. `isLogBusy` says that the log has just stored an entry, and has not changed its leader lately.
+   * `proposed` is the next roster, if an operator has announced one. The log may or may not have it.
    */
-  | { readonly _tag: "Roster"; readonly roster: Roster; readonly isLogBusy?: boolean; readonly nowMs: number }
+  | {
+      readonly _tag: "Roster"
+      readonly roster: Roster
+      readonly proposed?: Roster | undefined
+      readonly isLogBusy?: boolean
+      readonly nowMs: number
+    }
   /**
    * Makes the client ask every replica which writes it has. The replies update the result of
    * `ClientProtocol.behind()`.

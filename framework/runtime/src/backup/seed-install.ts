@@ -8,11 +8,12 @@ import {
   initialRoster,
   invariant,
   Malformed,
-  Partition,
+  type Partition,
   rootDigestOf,
   STATE_TREE_BUCKET_COUNT,
 } from "@lockstep/core"
 import {
+  foundersOf,
   type LogOrigin,
   LogUnavailable,
   openLogTail,
@@ -68,10 +69,10 @@ const SHORT_LOAD = { rowsMax: 20_000, bytesMax: 32 * 1024 ** 2 }
 /** Runs {@link installSeed} for one partition after another, so that none is left running after a failure. */
 export async function installSeeds(
   replica: Omit<StartingPartition, "partition">,
+  partitions: ReadonlyArray<Partition>,
 ): Promise<ReadonlyArray<SeedResult>> {
   const results: Array<SeedResult> = []
-  for (const index of replica.group.logIds.keys())
-    results.push(await installSeed({ ...replica, partition: Partition(index) }))
+  for (const partition of partitions) results.push(await installSeed({ ...replica, partition }))
   return results
 }
 
@@ -80,7 +81,7 @@ export async function installSeeds(
  * earlier log, and installs the seed unless the replica already has state of the new log. Does nothing for any
  * other log. Rejects with LogUnavailable, or with Malformed if the seed is not the one that the log names.
  */
-async function installSeed(starting: StartingPartition): Promise<SeedResult> {
+export async function installSeed(starting: StartingPartition): Promise<SeedResult> {
   const { connection, group, partition, replica, options } = starting
   const [actorClass] = options.actors
   invariant(actorClass !== undefined, "a host must have at least one actor class")
@@ -147,7 +148,7 @@ async function download(
   if (((await readSeedStart(connection, group.group)) ?? Infinity) > location.first) return undefined
   const log = firstSeq === undefined ? undefined : await readFirstEntry(starting, firstSeq)
   if (log === "truncated") return undefined
-  const target = { replica, definitions, roster: initialRoster(group.replicas), log }
+  const target = { replica, definitions, roster: initialRoster(foundersOf(group, starting.partition)), log }
   const buckets = new Map<number, Digest>()
   let seed: SeedCheckpoint | undefined
   let shareOfShortLoad = 0

@@ -29,7 +29,7 @@ import { CheckpointStore } from "../storage/store.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { CheckpointTransfers } from "../transport/transfers.ts"
 import { type Offer, offeredCheckpointOf, type OfferRequest } from "../reports/offer.ts"
-import { fileStemOf } from "../storage/file-names.ts"
+import { fileStemOf, isPutAside } from "../storage/file-names.ts"
 
 interface WaitingReplica {
   readonly actors: ReadonlyArray<ActorClass>
@@ -47,12 +47,13 @@ export function serveStoredState(connection: Connection, options: WaitingReplica
   const definitions = [...defineActors(options.actors).values()]
   const opened = new Map<number, StoredPartition>()
   const answer = (request: OfferRequest): Offer => {
-    const partitions = countPartitions(options.dataDir, { group, replica })
+    const stored = storedPartitionsOf(options.dataDir, { group, replica })
+    const partitions = Math.max(-1, ...stored) + 1
     const mode = definitions[0]?.mode.kind ?? ""
     const offer = { isRunning: false, partitions, mode, shapes: definitions.map(classShapeOf) }
     if (request._tag !== "Checkpoint") return offer
     const { partition } = request
-    if (partition < 0 || partition >= partitions) return { ...offer, obstacle: "has no data" }
+    if (!stored.includes(partition)) return { ...offer, obstacle: "has no data" }
     try {
       const place = { group, replica, partition: Partition(partition) }
       if (!opened.has(partition)) opened.set(partition, new StoredPartition(connection, place, options))
@@ -70,16 +71,15 @@ export function serveStoredState(connection: Connection, options: WaitingReplica
   }
 }
 
-function countPartitions(
+function storedPartitionsOf(
   dataDir: string | undefined,
   { group, replica }: Omit<ReplicaLocation, "partition">,
-): number {
+): ReadonlyArray<number> {
   const names = dataDir !== undefined && existsSync(dataDir) ? readdirSync(dataDir) : []
-  const indexes = names.flatMap((name) => {
+  return names.flatMap((name) => {
     const index = Number.parseInt(name.slice(group.length + 1), 10)
-    return name.startsWith(`${group}-${index}-${replica}.`) ? index : []
+    return name.startsWith(`${group}-${index}-${replica}.`) && !isPutAside(name) ? index : []
   })
-  return Math.max(-1, ...indexes) + 1
 }
 
 /** One partition's files, served to operators as checkpoints. */

@@ -196,7 +196,10 @@ function ruleOf({ kind, rules }: ReplicationMode): string {
  * does not make the check fail.
  */
 function sizeOf(group: GroupDescriptor): number {
-  return Math.max(group.replicas.length, Math.min(...group.rosters.map(({ voters }) => voters.length)))
+  return Math.max(
+    group.placement?.voters ?? group.replicas.length,
+    Math.min(...group.rosters.map(({ voters }) => voters.length)),
+  )
 }
 
 export function isReplicationMode(mode: Mode): mode is ReplicationMode {

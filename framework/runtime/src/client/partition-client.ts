@@ -371,7 +371,13 @@ export class PartitionClient {
     this.#refreshing = false
     if (state === undefined) return
     this.#contracts.follow(this.partition, state.roster)
-    this.#step({ _tag: "Roster", roster: state.roster, isLogBusy: state.isBusy, nowMs: performance.now() })
+    this.#step({
+      _tag: "Roster",
+      roster: state.roster,
+      proposed: state.proposedRoster,
+      isLogBusy: state.isBusy,
+      nowMs: performance.now(),
+    })
   }
 
   #carryOut(output: ClientOutput<PendingCall>): void {

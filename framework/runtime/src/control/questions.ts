@@ -1,7 +1,16 @@
 // The operator's questions to replicas. `ask` sends any of them, and `serve` answers it. Replicas and operators of
 // all versions exchange these bytes, and the permissions of all versions allow these subjects.
 import { randomBytes } from "node:crypto"
-import { ClientId, digest, encode, OPERATOR_SOURCE, Partition, ReplicaId } from "@lockstep/core"
+import {
+  ClientId,
+  digest,
+  encode,
+  OPERATOR_SOURCE,
+  Partition,
+  printable,
+  ReplicaId,
+  type Roster,
+} from "@lockstep/core"
 import {
   type Connection,
   type GroupDescriptor,
@@ -9,6 +18,7 @@ import {
   messageSignerForLog,
   signatureVerifierForLog,
 } from "@lockstep/nats"
+import type { MoveProgress } from "@lockstep/replication"
 import type { ClassData } from "../classes/class-data.ts"
 import type { ClassShape } from "../classes/class-shape.ts"
 import type { ActivityQuery, ActivityReport } from "../reports/activity-report.ts"
@@ -291,6 +301,47 @@ export const LIFT: Question<
 /** Returns the text that the operator signs for a {@link LIFT}, so that the proof is valid for no other request. */
 export function liftClaimOf({ replica, id }: Route): string {
   return `lift ${replica} ${id}`
+}
+
+export interface MoveRequest {
+  readonly partition: number
+  readonly epoch: number
+}
+
+/** `roster` is the replica's own, if it hosts the partition. */
+export type MoveAnswer = MoveProgress & { readonly roster?: Roster | undefined }
+
+/**
+ * Tells a replica that a partition's metadata has a roster of this epoch, and asks for its progress there. The
+ * subjects are those of {@link OFFER}, whose decoders ignore these bytes.
+ */
+export const MOVE: Question<GroupPlace, MoveRequest, MoveAnswer> = {
+  audience: "each",
+  requestSubject: OFFER.requestSubject,
+  answerSubject: OFFER.answerSubject,
+  encodeRequest: (request, { id }) => encodeJson({ move: id, ...request }),
+  decodeRequest(bytes) {
+    const { move: id, partition, epoch } = decodeJson(bytes)
+    return typeof id === "string"
+      ? { id, request: { partition: Number(partition), epoch: Number(epoch) } }
+      : undefined
+  },
+  encodeAnswer: (answer, id) => encodeJson({ move: id, ...answer }),
+  decodeAnswer(bytes, id) {
+    const { move, ...answer }: MoveAnswer & { move: unknown } = JSON.parse(textOf(bytes))
+    const { epoch, applied, durable, obstacle, roster } = answer
+    if (move !== id || ![epoch, applied, durable].every(Number.isSafeInteger)) return undefined
+    return {
+      ...answer,
+      obstacle: obstacle && printable(obstacle.slice(0, 1000)),
+      roster: roster ?? undefined,
+    }
+  },
+  requestBytesMax: 8 * KIB,
+  answerBytesMax: 64 * KIB,
+  requestsPerSecond: 500,
+  resendMs: 250,
+  isDroppable: false,
 }
 
 /** The reply to an {@link INSPECTION}. The asker validates `answer`. */

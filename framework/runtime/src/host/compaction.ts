@@ -1,10 +1,9 @@
-import { readdirSync } from "node:fs"
 import { join } from "node:path"
 import type { ReplicaInput, ReplicaOutput } from "@lockstep/replication"
 import type { ReplicaJournal } from "../storage/journal.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
-import { fileStemOf } from "../storage/file-names.ts"
+import { isPutAside, partitionFilesIn } from "../storage/file-names.ts"
 
 /** The storage of one partition of a replica. */
 interface PartitionStorage {
@@ -84,9 +83,8 @@ export class ReplicaCompaction {
 
   /** Returns the files that belong to another log, or that are evidence of a divergence. */
   #filesPutAside(dataDir: string): ReadonlyArray<string> {
-    const prefix = `${fileStemOf(this.#place)}.`
-    return readdirSync(dataDir)
-      .filter((name) => name.startsWith(prefix) && /\.(sqlite|journal)\.(of|diverged-at)-/.test(name))
+    return partitionFilesIn(dataDir, this.#place)
+      .filter(isPutAside)
       .map((name) => join(dataDir, name))
   }
 }

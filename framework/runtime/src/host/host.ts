@@ -40,11 +40,10 @@ import { GroupDescriptorCache } from "../group/cached-group.ts"
 import { notifyListener } from "../group/listener.ts"
 import { LoadTurn } from "./load-turn.ts"
 import { LogStatusPoller } from "./log-watch.ts"
-import type { LogStatus } from "../reports/replica-report.ts"
-import { defaultActorBytesMax } from "../storage/memory-limits.ts"
 import { serveClassCensus, openedPartitionsOf } from "./partition-data.ts"
 import { RosterPoller } from "./roster-watch.ts"
-import { ReplicaHost } from "./replica-host.ts"
+import { type GroupSetup, HostedPartitions } from "./hosted-partitions.ts"
+import { PlacementFollower } from "./placement-follower.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
 import { serveStatusRequests, replicaReportOf } from "./status-server.ts"
 import { ClassShapeHistory } from "../group/shape-history.ts"
@@ -52,11 +51,7 @@ import { checkTruncationMargin } from "./truncation-policy.ts"
 import type { ClockOffsets } from "../timing/clock-offsets.ts"
 import { serveActivity } from "./activity-server.ts"
 import { allowTelemetryInCommands } from "../telemetry/traces/in-commands.ts"
-import { FailoverTracer } from "../telemetry/traces/failover-tracer.ts"
-import { ReplayTracer } from "../telemetry/traces/replay-tracer.ts"
-import { HostEventLogger } from "../telemetry/logs/records.ts"
 import { exportBackupMetrics } from "../telemetry/metrics/backup-metrics.ts"
-import { ReplicaMetrics } from "../telemetry/metrics/replica-metrics.ts"
 import { checkWatchdogSettings } from "../watchdog/partition-watch.ts"
 
 export type { Host, HostReport, WaitingGroup } from "./running-host.ts"
@@ -76,7 +71,7 @@ export const DEVELOPMENT_LOG_SETTINGS: LogSettings = {
 }
 
 /**
- * Runs one replica in this process, for all groups of its classes and all their partitions, until `drain()`
+ * Runs one replica in this process, for all groups of its classes and the partitions placed on it, until `drain()`
  * is called. If it can join some of its groups, it serves those, and waits for the others in the background.
  *
  * Rejects with DefinitionError, LogUnavailable, ServerTooOld, UnknownGroup, GroupMismatch or UnsafeSetting.
@@ -125,22 +120,17 @@ export async function hostWithClockOffsets(
 /** Runs the replica's part in one group, over a connection of its own. */
 async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promise<GroupHost> {
   const replica = ReplicaId(options.replica)
-  const hosted: Array<HostedPartition> = []
-  // Events that concern the whole replica are counted under the first partition, once it exists.
-  const onEvent = (event: HostEvent): void => notifyListener(hosted[0]?.onEvent ?? options.onEvent, event)
+  let watch: LogStatusPoller | undefined
+  const hosted = new HostedPartitions(options.onEvent, (partition) => watch?.logs[partition])
+  const onEvent = hosted.report
   const forbidden: Array<string> = []
   const connection = await openReplicaConnection(options, replica, onEvent, forbidden)
-  let watch: LogStatusPoller | undefined
-  let rosters: RosterPoller | undefined
-  let backups: RunningState | undefined
+  const parts: Array<{ close(): void }> = []
   const drain: Host["drain"] = async ({
     deadlineMs = options.drainMs ?? DEFAULT_CLIENT_LIMITS.deadlineMs,
   } = {}) => {
-    backups?.close()
-    watch?.close()
-    rosters?.close()
-    await Promise.all(hosted.map(({ replicaHost }) => replicaHost.close(deadlineMs)))
-    for (const { metrics } of hosted) metrics.end()
+    for (const part of parts) part.close()
+    await hosted.close(deadlineMs)
     await connection.close()
   }
   try {
@@ -154,29 +144,32 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     const hasJournal = modes.some(({ uses }) => uses.includes("journal"))
     const all = await completeSetup({ connection, group, replica, options, ahead }, onEvent)
     const turn = new LoadTurn(connection, () => options.otherGroups?.() ?? [])
-    const seeds = await installSeeds({ ...all, beforeLongLoad: () => turn.begin() })
+    const placement = new PlacementFollower(all, hosted)
+    const first = placement.selectFirst()
+    const seeds = await installSeeds({ ...all, beforeLongLoad: () => turn.begin() }, first)
     const disks = hasJournal && !needsLog(options) ? await openDiskMarkers(all, seeds) : []
     serveClasses(all)
-    for (let index = 0; index < group.partitions; index++)
-      hosted.push(
-        hostPartition(
-          { ...all, partition: Partition(index), disk: disks[index], seed: seeds[index]?.checkpoint },
-          () => watch?.logs[index],
-        ),
-      )
-    const replicaHosts = hosted.map(({ replicaHost }) => replicaHost)
-    all.history.commit(openedPartitionsOf(all, replicaHosts))
-    serveClassCensus(all, replicaHosts)
-    for (const detail of classWarningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
-    if (!needsLog(options)) rosters = watchRosters(all, hosted)
-    watch = new LogStatusPoller(connection, group, (event) =>
-      notifyListener(hosted[event.partition]?.onEvent, event),
+    for (const [index, partition] of first.entries())
+      hosted.open({ ...all, partition, disk: disks[partition], seed: seeds[index]?.checkpoint }, first.length)
+    exportBackupMetrics(
+      connection,
+      { group: group.group, partition: Partition(0), replica },
+      options.backupEveryMs,
     )
-    const running = hostOf({ ...all, watch, replicaHosts, drain, forbidden })
-    backups = new RunningState(all, replicaHosts, (detail) => {
+    all.history.commit(openedPartitionsOf(all, hosted.all))
+    serveClassCensus(all, hosted)
+    for (const detail of classWarningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
+    if (needsLog(options)) placement.start()
+    else parts.push(watchRosters(all, hosted))
+    watch = new LogStatusPoller(connection, group, onEvent, {
+      isHosted: (one) => hosted.get(one) !== undefined,
+    })
+    const running = hostOf({ ...all, watch, hosted, drain, forbidden })
+    const backups = new RunningState(all, hosted, (detail) => {
       void drain().then(() => notifyListener(options.onEvent, { event: "retired", detail }))
     })
-    serveStatusRequests(connection, running, replicaHosts)
+    parts.push(placement, watch, backups)
+    serveStatusRequests(connection, running, hosted)
     void turn.end()
     return running
   } catch (cause) {
@@ -189,7 +182,7 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
 async function completeSetup(
   joined: Pick<GroupSetup, "connection" | "group" | "replica" | "options" | "ahead">,
   onEvent: (event: HostEvent) => void,
-): Promise<Omit<GroupSetup, "partition" | "disk" | "seed">> {
+): Promise<GroupSetup> {
   const { connection, group, replica, options } = joined
   const activity = serveActivity(connection, { group, replica, actors: options.actors })
   const loaded = { ...joined, activity, ...(await loadCode(options, onEvent)) }
@@ -267,11 +260,11 @@ function openDiskMarkers(
  */
 function watchRosters(
   { connection, group, replica, options }: Pick<GroupSetup, "connection" | "group" | "replica" | "options">,
-  hosted: ReadonlyArray<HostedPartition>,
+  hosted: HostedPartitions,
 ): RosterPoller {
   const watch = new RosterPoller(connection, group, {
     known: cachedGroupOf(options),
-    onRoster: (partition, roster) => hosted[partition]?.replicaHost.follow(roster),
+    onRoster: (partition, roster) => hosted.get(partition)?.follow(roster),
   })
   serveGroupDescriptor(connection, watch, replica)
   const { defaultGroup, groups = [defaultGroup] } = options
@@ -285,7 +278,7 @@ function hostOf({
   replica,
   build,
   watch,
-  replicaHosts,
+  hosted,
   drain,
   options,
   forbidden,
@@ -293,31 +286,31 @@ function hostOf({
   readonly options: HostOptions
   readonly forbidden: ReadonlyArray<string>
   readonly watch: LogStatusPoller
-  readonly replicaHosts: ReadonlyArray<ReplicaHost>
+  readonly hosted: HostedPartitions
 }): GroupHost {
   return {
     group,
     replica,
     build,
     get logs() {
-      return watch.logs
+      return hosted.all.flatMap(({ partition }) => watch.logs[partition] ?? [])
     },
     get status() {
-      return replicaHosts.map(({ status }) => hostStatusOf(status))
+      return hosted.all.map(({ status, partition }) => hostStatusOf(status, partition))
     },
     get live() {
-      return replicaHosts.every(({ live }) => live)
+      return hosted.all.every(({ live }) => live)
     },
     get caughtUp() {
-      return replicaHosts.every(({ status }) => status.caughtUp)
+      return hosted.all.every(({ status }) => status.caughtUp)
     },
     report() {
       return replicaReportOf(this, options, forbidden)
     },
     handOver({ to, partition }) {
       const next = ReplicaId(to)
-      for (const [index, replicaHost] of replicaHosts.entries())
-        if (partition === undefined || partition === index) replicaHost.handOver(next)
+      for (const replicaHost of hosted.all)
+        if (partition === undefined || partition === replicaHost.partition) replicaHost.handOver(next)
     },
     drain,
     [Symbol.asyncDispose]: () => drain(),
@@ -349,35 +342,6 @@ function openReplicaConnection(
 /** Whether the group's mode uses the log. All classes of a group have the same kind of mode. */
 function needsLog({ actors }: HostOptions): boolean {
   return actors.some(usesLog)
-}
-
-/**
- * The objects that run one partition of this replica: the `ReplicaHost`, its metrics and its event listener.
- */
-interface HostedPartition {
-  readonly replicaHost: ReplicaHost
-  readonly metrics: ReplicaMetrics
-  /** Sends an event to metrics, telemetry and the user's listener. */
-  readonly onEvent: (event: HostEvent) => void
-}
-
-type GroupSetup = Omit<ReplicaSetup, "times"> & { readonly options: GroupHostOptions }
-
-function hostPartition(started: GroupSetup, log: () => LogStatus | undefined): HostedPartition {
-  const { group, partition, replica, options } = started
-  const place = { group: group.group, partition, replica }
-  const metrics = new ReplicaMetrics(place)
-  const eventSinks = [new HostEventLogger(place), new ReplayTracer(place), new FailoverTracer(place)]
-  const onEvent = metrics.countingListener((event) => {
-    for (const one of eventSinks) one.event(event)
-    options.onEvent?.(event)
-  })
-  const actorBytesMax = options.actorBytesMax ?? defaultActorBytesMax(group.partitions * options.groupCount)
-  const { times } = metrics
-  const replicaHost = new ReplicaHost({ ...started, options: { ...options, actorBytesMax, onEvent }, times })
-  metrics.begin(replicaHost, log)
-  if (partition === 0) exportBackupMetrics(started.connection, place, options.backupEveryMs)
-  return { replicaHost, metrics, onEvent }
 }
 
 /** Returns `"production"` if NODE_ENV is `production`, otherwise `"development"`. */

@@ -56,7 +56,7 @@ export class LoadTurn {
 
 /** Returns true if nothing was left to hand over. */
 function handOverAll(group: GroupHost): boolean {
-  const requests = group.status.flatMap(({ term }, partition) => {
+  const requests = group.status.flatMap(({ term, partition }) => {
     const to = term?.inSync.find((peer) => peer !== group.replica)
     return term?.primary === group.replica && to !== undefined ? { to, partition } : []
   })

@@ -26,6 +26,7 @@ export class LogStatusPoller {
   readonly #group: GroupDescriptor
   readonly #onEvent: (event: HostEvent & { readonly partition: number }) => void
   readonly #pollMs: number
+  readonly #isHosted: ((partition: number) => boolean) | undefined
   #timer: NodeJS.Timeout | undefined
   #logs: ReadonlyArray<LogStatus> = []
   /** Conditions that have been reported, so each emits only one event. */
@@ -36,8 +37,12 @@ export class LogStatusPoller {
     connection: Connection,
     group: GroupDescriptor,
     onEvent: (event: HostEvent & { readonly partition: number }) => void,
-    pollMs = POLL_MS,
+    {
+      pollMs = POLL_MS,
+      isHosted,
+    }: { readonly pollMs?: number; readonly isHosted?: (partition: number) => boolean } = {},
   ) {
+    this.#isHosted = isHosted
     this.#pollMs = pollMs
     this.#connection = connection
     this.#group = group
@@ -61,7 +66,7 @@ export class LogStatusPoller {
 
   async #poll(): Promise<void> {
     try {
-      const copies = await readServerLogCopyStates(this.#connection, this.#group)
+      const copies = await readServerLogCopyStates(this.#connection, this.#group, this.#isHosted)
       if (this.#isClosed) return
       // Keep the previous status of a log that cannot be read now.
       this.#logs = copies.map((found, index) => logStatusOf(found) ?? this.#logs[index] ?? UNKNOWN)

@@ -1,5 +1,5 @@
 import { actorRowId, classVersionsOf, isTombstone, KeyIndex, OUTBOX_CLASS } from "@lockstep/actor"
-import { invariant, Partition } from "@lockstep/core"
+import { invariant, type Partition } from "@lockstep/core"
 import { type CheckpointReader, type StoredActors, TransactionalOutbox } from "@lockstep/replication"
 import {
   type ClassData,
@@ -14,6 +14,7 @@ import { serve } from "../control/serve.ts"
 import type { ClassCensus } from "../group/class-census.ts"
 import type { OpenedPartitions } from "../group/shape-history.ts"
 import { type Interruptible, runInSlices, type SliceLimits } from "../timing/time-slicer.ts"
+import type { HostedPartitions } from "./hosted-partitions.ts"
 import type { ReplicaHost } from "./replica-host.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
 
@@ -39,11 +40,11 @@ function startingDataOf(
 ): ReadonlyArray<PartitionData> {
   // A state machine loads no rows until its build is active.
   const isUnloaded = [...setup.definitions.values()].some(({ mode }) => mode.traits.executes === "all")
-  return partitions.flatMap(({ status, checkpointRows }, index) => {
+  return partitions.flatMap(({ status, checkpointRows, partition }) => {
     const actors = isUnloaded
       ? checkpointRows && actorsIn(checkpointRows)
       : (status.journaled ?? status.stored)?.()
-    return actors === undefined ? [] : dataOf(setup, Partition(index), actors)
+    return actors === undefined ? [] : dataOf(setup, partition, actors)
   })
 }
 
@@ -51,17 +52,18 @@ function startingDataOf(
  * Tells operators what the replica stores of some classes, until the connection closes. A damaged row leaves a request
  * unanswered; the protocol handles that row when it needs it.
  */
-export function serveClassCensus(setup: GroupSetup, partitions: ReadonlyArray<ReplicaHost>): void {
+export function serveClassCensus(setup: GroupSetup, hosted: HostedPartitions): void {
   const { connection, group, replica } = setup
-  const isCurrent = (): boolean =>
-    partitions.every(
-      ({ live, isClosing, status }) =>
-        live && !isClosing && status.caughtUp && status.build?.executes !== false,
-    )
   let isCounting = false
   serve(CLASS_CENSUS, { connection, group: group.group, replica }, (asked) => {
     if (isCounting) return undefined // the asker repeats its request
     isCounting = true
+    const partitions = hosted.all
+    const isCurrent = (): boolean =>
+      partitions.every(
+        ({ live, isClosing, status }) =>
+          live && !isClosing && status.caughtUp && status.build?.executes !== false,
+      )
     return runInSlices(censusOf(setup, partitions, asked), CENSUS_SLICES, isCurrent).finally(
       () => (isCounting = false),
     )
@@ -75,9 +77,9 @@ function* censusOf(
 ): Interruptible<Omit<ClassCensus, "replicas">> {
   const { definitions, history } = setup
   const hosted = classVersionsOf(definitions)
-  const data = partitions.flatMap(({ status: { stored, messaging } }, index) => {
+  const data = partitions.flatMap(({ status: { stored, messaging }, partition }) => {
     const actors = stored?.()
-    return actors === undefined ? [] : dataOf(setup, Partition(index), actors, messaging?.().outbox)
+    return actors === undefined ? [] : dataOf(setup, partition, actors, messaging?.().outbox)
   })
   // The rows outlive the history, which a restore or a new disk loses.
   const withRows = data.flatMap(({ actors }) => [...(actors.types?.() ?? [])])

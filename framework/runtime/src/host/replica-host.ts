@@ -1,5 +1,12 @@
 import { type CallerIdentityMode, type ExecutionResult, usesMessaging, supervise } from "@lockstep/actor"
-import { invariant, type ReplicaId, type Roster, splitVote, type MessageVerifier } from "@lockstep/core"
+import {
+  invariant,
+  type Partition,
+  type ReplicaId,
+  type Roster,
+  splitVote,
+  type MessageVerifier,
+} from "@lockstep/core"
 import { type Connection, logIdentityOf, messageSignerForLog, signatureVerifierForLog } from "@lockstep/nats"
 import {
   type CheckpointReader,
@@ -193,6 +200,10 @@ export class ReplicaHost {
   /** Returns the protocol's status, or undefined once the replica has failed. */
   readonly #currentStatus = (): ReplicaStatus | undefined =>
     this.#failed ? undefined : this.#protocol.status
+
+  get partition(): Partition {
+    return this.#place.partition
+  }
 
   get status(): ReplicaStatus {
     const { limiter, watch } = this.#parts

@@ -15,7 +15,7 @@ import {
   type Partition,
   type ReplicaId,
 } from "@lockstep/core"
-import type { Connection, Environment, GroupDescriptor } from "@lockstep/nats"
+import { type Connection, type Environment, foundersOf, type GroupDescriptor } from "@lockstep/nats"
 import {
   type Checkpoint,
   OrphanedReplica,
@@ -322,7 +322,7 @@ export class ReplicaComponents {
   /** The replica's identity, its initial roster and the id of its log. */
   get #place(): Pick<ReplicaOptions, "group" | "partition" | "replica" | "roster" | "logId"> {
     const { group, partition, replica } = this.#setup
-    const first = initialRoster(group.replicas)
+    const first = initialRoster(foundersOf(group, partition))
     // A replica that reads no log cannot replay roster changes, so it starts with the latest roster.
     const roster = this.#modeAndObservers.mode.uses.includes("log")
       ? first

@@ -15,10 +15,10 @@ export interface Host extends AsyncDisposable {
   readonly replica: ReplicaId
   /** The build that this replica runs: the code of its classes and the JavaScript engine. */
   readonly build: Build
-  /** The replica's status, indexed by partition. The partitions of several groups follow each other. */
+  /** The status of each partition that the replica hosts, in ascending order. The partitions of several groups follow each other. */
   readonly status: ReadonlyArray<HostStatus>
   /**
-   * Size and health of each partition's log, as reported by the NATS servers. Empty until the first poll, a
+   * Size and health of the log of each partition in `status`, as reported by the NATS servers. Empty until the first poll, a
    * few seconds after start.
    */
   readonly logs: ReadonlyArray<LogStatus>

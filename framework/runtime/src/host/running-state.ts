@@ -7,9 +7,11 @@ import { usesLog } from "../classes/hosting.ts"
 import { OFFER } from "../control/questions.ts"
 import { serve } from "../control/serve.ts"
 import { until } from "../control/until.ts"
+import type { HostedPartitions } from "./hosted-partitions.ts"
 import type { ReplicaHost } from "./replica-host.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
 import { type Offer, offeredCheckpointOf, type OfferRequest } from "../reports/offer.ts"
+import { partitionFilesIn } from "../storage/file-names.ts"
 
 type RunningReplica = Pick<ReplicaSetup, "connection" | "group" | "replica" | "options">
 
@@ -25,7 +27,7 @@ const REQUESTS_MAX = 64
  */
 export class RunningState {
   readonly #replica: RunningReplica
-  readonly #partitions: ReadonlyArray<ReplicaHost>
+  readonly #partitions: HostedPartitions
   readonly #retire: (detail: string) => void
   readonly #stops: ReadonlyArray<() => void>
   /** For each recent `Checkpoint` request, the position that its checkpoint must reach. */
@@ -34,18 +36,15 @@ export class RunningState {
   #isClosed = false
 
   /** `retire` must stop the replica. It is called at most once. */
-  constructor(
-    replica: RunningReplica,
-    partitions: ReadonlyArray<ReplicaHost>,
-    retire: (detail: string) => void,
-  ) {
+  constructor(replica: RunningReplica, partitions: HostedPartitions, retire: (detail: string) => void) {
     this.#replica = replica
     this.#partitions = partitions
     this.#retire = retire
     const { connection, group, options } = replica
     const readsLog = options.actors.some(usesLog)
     const poll = (): void => {
-      if (!readsLog || partitions.some(({ live }) => !live)) void this.#retireIf("replaced")
+      const { all } = partitions
+      if (!readsLog || all.length === 0 || all.some(({ live }) => !live)) void this.#retireIf("replaced")
     }
     const timer = setInterval(poll, POLL_MS).unref()
     this.#stops = [
@@ -65,13 +64,15 @@ export class RunningState {
   #answer(request: OfferRequest, id: string): Offer | undefined {
     if (request._tag === "Retire") void this.#retireIf("missing")
     if (request._tag === "Compact") {
-      const partition = this.#partitions[request.partition]
-      const caveats = partition?.live === false ? ["has halted"] : partition?.compaction.poll(id, request.seq)
+      const partition = this.#partitions.get(request.partition)
+      if (partition === undefined)
+        return { ...this.#describe(), caveats: this.#leftoversOf(request.partition) }
+      const caveats = partition.live ? partition.compaction.poll(id, request.seq) : ["has halted"]
       return caveats && { ...this.#describe(), caveats }
     }
     if (request._tag !== "Checkpoint") return this.#describe()
-    const partition = this.#partitions[request.partition]
-    if (partition === undefined) return undefined
+    const partition = this.#partitions.get(request.partition)
+    if (partition === undefined) return { ...this.#describe(), obstacle: "does not host the partition" }
     const obstacle = obstacleOf(partition)
     if (obstacle !== undefined) return { ...this.#describe(), obstacle }
     let target = this.#targets.get(id)
@@ -88,17 +89,29 @@ export class RunningState {
     return { ...this.#describe(), checkpoints: newest.map(offeredCheckpointOf) }
   }
 
+  /** Names the files that remain of a partition that other replicas host. */
+  #leftoversOf(index: number): ReadonlyArray<string> {
+    const { group, replica, options } = this.#replica
+    if (group.logIds[index] === undefined) return [`has no partition ${index}`]
+    const names = partitionFilesIn(options.dataDir, {
+      group: group.group,
+      partition: Partition(index),
+      replica,
+    })
+    return names.map((name) => `keeps ${name} in ${options.dataDir}, which an operator must delete`)
+  }
+
   #describe(): Offer {
     const definitions = this.#replica.options.actors.map(defineActor)
     return {
       isRunning: true,
       compacts: true,
-      partitions: this.#partitions.length,
+      partitions: this.#replica.group.partitions,
       mode: definitions[0]?.mode.kind ?? "",
       shapes: definitions.map(classShapeOf),
       logId: this.#replica.group.logIds[0] ?? "",
-      durable: this.#partitions.map(({ status }) => status.durable),
-      foreign: this.#partitions.reduce((sum, { status }) => sum + (status.quorums?.().foreign ?? 0), 0),
+      durable: this.#replica.group.logIds.map((_, index) => this.#partitions.get(index)?.status.durable ?? 0),
+      foreign: this.#partitions.all.reduce((sum, { status }) => sum + (status.quorums?.().foreign ?? 0), 0),
     }
   }
 
@@ -129,7 +142,7 @@ export class RunningState {
     const { actors } = this.#replica.options
     if (actors.some((one) => defineActor(one).mode.traits.executes !== "all")) return
     const deadlineMs = performance.now() + SAVE_TIMEOUT_MS
-    for (const partition of this.#partitions) {
+    for (const partition of this.#partitions.all) {
       if (this.#isClosed) return
       const { applied, build } = partition.status
       if (!partition.live || build?.executes === false) continue

@@ -5,6 +5,7 @@ import type { Connection, GroupDescriptor } from "@lockstep/nats"
 import { DEFAULT_CLIENT_LIMITS } from "@lockstep/replication"
 import type { HostStatus } from "../reports/deprecated-names.ts"
 import type { HostOptions } from "./host-options.ts"
+import type { HostedPartitions } from "./hosted-partitions.ts"
 import { validatedReplicationModeOf } from "../classes/hosting.ts"
 import { type LogStatus, partitionReportOf, type ReplicaReport } from "../reports/replica-report.ts"
 import { answerOutboxQuery } from "../reports/outbox-query.ts"
@@ -30,15 +31,15 @@ interface Reporter {
 export function serveStatusRequests(
   connection: Connection,
   host: Reporter,
-  partitions: ReadonlyArray<{ lift(): void }>,
+  partitions: HostedPartitions,
 ): void {
   const place = { connection, group: host.group.group, replica: host.replica }
   serve(STATUS, place, () => host.report())
-  serve(OUTBOX, place, (query) => answerOutboxQuery(query, host.status))
+  serve(OUTBOX, place, (query) => answerOutboxQuery(query, partitions.get(query.partition)?.status))
   // A rejection, as from a full disk, becomes a negative answer.
   serve(LIFT, { ...place, descriptor: host.group }, async (proof, route) => {
     if (!isOperatorProof(proof, liftClaimOf(route), host.group)) return false
-    for (const partition of partitions) partition.lift()
+    for (const partition of partitions.all) partition.lift()
     return true
   })
 }
@@ -59,6 +60,7 @@ export function replicaReportOf(
     shapes: actors.map(defineActor).map(classShapeOf),
     followsRosters: true,
     actsOnRuns: true,
+    followsPlacement: true,
     workflows: Object.fromEntries(actors.map(defineActor).flatMap(workflowVersionsOf)),
     ...(forbiddenChannels.length > 0 && { forbiddenChannels }),
     engine: host.build.parts.get("Node"),
@@ -68,8 +70,12 @@ export function replicaReportOf(
     clockMs: Date.now(),
     disk: dataDir === undefined ? undefined : diskOf(dataDir),
     drainMs: drainMs ?? DEFAULT_CLIENT_LIMITS.deadlineMs,
-    partitions: host.status.map((status, partition) =>
-      partitionReportOf(status, { partition, partitions: host.group.partitions }, host.logs[partition]),
+    partitions: host.status.map((status, index) =>
+      partitionReportOf(
+        status,
+        { partition: status.partition, partitions: host.group.partitions },
+        host.logs[index],
+      ),
     ),
   }
 }

@@ -19,6 +19,8 @@ export interface ReignReport extends TermReport {
 
 /** A replica's status for one partition, including deprecated field aliases. */
 export interface HostStatus extends ReplicaStatus {
+  /** The partition's number. */
+  readonly partition: number
   /** @deprecated Use `term`. */
   readonly reign?: TermStatus & ReignReport & DeprecatedIsMaster
 }
@@ -44,6 +46,6 @@ export function withDeprecatedNames<Report extends TermReport & { readonly isPri
   return { ...report, epoch: report.term, master: report.primary, isMaster: report.isPrimary }
 }
 
-export function hostStatusOf(status: ReplicaStatus): HostStatus {
-  return status.term === undefined ? status : { ...status, reign: withDeprecatedNames(status.term) }
+export function hostStatusOf(status: ReplicaStatus, partition: number): HostStatus {
+  return { ...status, partition, ...(status.term && { reign: withDeprecatedNames(status.term) }) }
 }

@@ -291,6 +291,10 @@ type GroupEvent =
    * files are kept. Host the replica again to join the restored group.
    */
   | { readonly event: "retired"; readonly detail: string }
+  /** A partition of a placed group is moving to this replica, which begins to copy its state. */
+  | { readonly event: "partition-added"; readonly partition: number }
+  /** A partition of a placed group has moved to other replicas. This one stops it, and deletes its files. */
+  | { readonly event: "partition-removed"; readonly partition: number }
   /** An unexpected error stopped the partition: a bug in Lockstep, or a wrong setting. */
   | { readonly event: "failed"; readonly partition: number; readonly error: string }
 

@@ -92,10 +92,9 @@ const DECODED_BYTES_MAX = 1024 * 1024
 
 /** Returns undefined if this replica's outbox may be stale or wrong. */
 export function answerOutboxQuery(
-  { partition, appliedMin, question }: OutboxQuery,
-  partitions: ReadonlyArray<ReplicaStatus>,
+  { appliedMin, question }: OutboxQuery,
+  status: ReplicaStatus | undefined,
 ): OutboxAnswers[keyof OutboxAnswers] | undefined {
-  const status = partitions[partition]
   if (status?.messaging === undefined || status.applied < appliedMin) return undefined
   if (status.halted !== undefined || !(status.term?.isPrimary ?? !status.onProbation)) return undefined
   if (status.build?.executes === false) return undefined

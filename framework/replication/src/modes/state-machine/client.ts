@@ -6,6 +6,7 @@ import {
   type LockstepError,
   Overloaded,
   type ReplicaId,
+  isSameMembership,
   type Roster,
 } from "@lockstep/core"
 import { ClientSession } from "../../client/client-session.ts"
@@ -56,7 +57,8 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
    */
   #revision: number | undefined
   #quorum: VoteQuorum
-  #epoch: number
+  /** The roster that an operator has announced, and has not yet confirmed. */
+  #proposed: Roster | undefined
   readonly #rosterRefresh = new RosterRefreshBackoff()
   /** Separate from `#rosterRefresh`, so that earlier slow calls do not delay a membership change. */
   readonly #laterRosterRefresh = new RosterRefreshBackoff()
@@ -85,7 +87,6 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     this.#options = options
     this.#neededMin = needed
     this.#quorum = { needed, replicas: options.roster.voters }
-    this.#epoch = options.roster.epoch
     this.#inbox = new VoteInbox(options)
     this.#session = new ClientSession(options, (batch) => new PendingBatch(batch, this.#quorum), {
       order: "log",
@@ -160,6 +161,8 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
       case "Roster":
         this.#pacer.heard(input, nowMs)
         this.#adopt(input.roster, input.nowMs)
+        this.#proposed = input.proposed
+        this.#adoptProposed(input.nowMs)
         break
       case "Retry":
         this.#retry(input.number, input.call, input.nowMs)
@@ -265,6 +268,7 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     if (received === "later") {
       this.#expectsRosterUntilMs = nowMs + LATER_ROSTER_WAIT_MS
       this.#refresh(nowMs, this.#laterRosterRefresh)
+      this.#adoptProposed(nowMs)
     }
     if (received === undefined || received === "later") {
       this.#counts.strangers++
@@ -300,14 +304,23 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     if (backoff.tryRefresh(nowMs)) this.#session.emit({ _tag: "Refresh" })
   }
 
+  /** One of a quorum's voters is correct, so their epoch has begun, even if its operator has died before saying so. */
+  #adoptProposed(nowMs: number): void {
+    const proposed = this.#proposed
+    if (proposed !== undefined && this.#inbox.countClaims(proposed) >= this.#quorum.needed)
+      this.#adopt(proposed, nowMs)
+  }
+
   /**
    * Switches to a new roster, and requests fresh votes on every batch that has no quorum yet. Votes cast
    * under different rosters must not be combined. Otherwise a faulty replica that was removed and a faulty
    * current voter could together form a quorum.
    */
   #adopt(roster: Roster, nowMs: number): void {
-    if (roster.epoch <= this.#epoch) return
-    this.#epoch = roster.epoch
+    const known = this.#inbox.roster
+    // Two rosters have one epoch if another operator has overtaken a proposal.
+    if (roster.epoch < known.epoch || (roster.epoch === known.epoch && isSameMembership(roster, known)))
+      return
     this.#inbox.adopt(roster)
     this.#rosterRefresh.reset()
     this.#laterRosterRefresh.reset()

@@ -3,6 +3,7 @@ import {
   decodeVote,
   Malformed,
   type Roster,
+  ROSTER_REPLICAS_MAX,
   type VoteStatement,
   type Vote,
 } from "@lockstep/core"
@@ -24,6 +25,8 @@ export interface ReceivedVote {
 export class VoteInbox {
   readonly #options: Pick<ClientOptions, "client" | "group" | "partition">
   readonly #statements = new Map<string, VoteStatement>()
+  /** The later epoch that each sender has last claimed. */
+  readonly #claims = new Map<string, number>()
   #roster: Roster
 
   constructor(options: Pick<ClientOptions, "client" | "group" | "partition" | "roster">) {
@@ -35,6 +38,16 @@ export class VoteInbox {
   adopt(roster: Roster): void {
     this.#roster = roster
     this.#statements.clear()
+    this.#claims.clear()
+  }
+
+  get roster(): Roster {
+    return this.#roster
+  }
+
+  /** Returns how many voters of a later roster have voted in its epoch. */
+  countClaims({ epoch, voters }: Roster): number {
+    return voters.filter((voter) => this.#claims.get(voter) === epoch).length
   }
 
   /**
@@ -51,7 +64,10 @@ export class VoteInbox {
       if (vote.replica !== from) return undefined
       const statement = this.#statements.get(vote.statement) ?? this.#parseStatement(vote.statement)
       if (statement === undefined) return undefined
-      if (statement.epoch > this.#roster.epoch) return "later"
+      if (statement.epoch > this.#roster.epoch) {
+        if (this.#claims.size < ROSTER_REPLICAS_MAX) this.#claims.set(from, statement.epoch)
+        return "later"
+      }
       const counts = statement.epoch === this.#roster.epoch && this.#roster.voters.includes(vote.replica)
       return counts ? { vote, statement } : undefined
     } catch (cause) {

@@ -257,6 +257,8 @@ export const INITIAL_HOST_EVENT_COUNTS: Readonly<
   "actor-log": 0,
   forbidden: 0,
   "group-differs": 0,
+  "partition-added": 0,
+  "partition-removed": 0,
   "mode-warning": 0,
   "build-warning": 0,
   retired: 0,

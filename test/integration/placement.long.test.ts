@@ -1,0 +1,81 @@
+import { readdirSync } from "node:fs"
+import { setTimeout as sleep } from "node:timers/promises"
+import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
+import { appendRosterChange, openConnection, proposeRoster } from "@lockstep/nats"
+import { changeMembership, compactGroup, placeGroup, truncateLogs } from "lockstep"
+import { expect, it } from "vitest"
+import { counterOf, MODES } from "../bench/counter.ts"
+import { HostGroup } from "../groups/hosts.ts"
+
+const KEYS = Array.from({ length: 24 }, (_, i) => `k${i}`)
+const names = (...numbers: Array<number>) => numbers.map((number) => `r${number}`)
+
+it.concurrent.for(["state machine", "synchronous"] as const)(
+  "a running group is placed on more replicas, and then leaves its first ones: %s",
+  { timeout: 120_000 },
+  async (name) => {
+    const mode = MODES[name]
+    const Counter = counterOf(mode)
+    await using group = await HostGroup.start([Counter], { create: { partitions: 4 } })
+    const options = { servers: group.server.url, mode, voters: 3 }
+    await using busy = await group.connect()
+    await using idle = await group.connect()
+    await Promise.all(KEYS.map((key) => idle.actor(Counter, key).read()))
+    const load = { rounds: 0, isOver: false }
+    const loading = (async () => {
+      for (; !load.isOver; await sleep(50)) {
+        const values = await Promise.all(KEYS.map((key) => busy.actor(Counter, key).add(1)))
+        expect(new Set(values)).toEqual(new Set([++load.rounds]))
+      }
+    })()
+    const storedBy = (replica: string) =>
+      [
+        ...new Set(
+          readdirSync(group.dataDir(replica)).flatMap((file) => /^main-(\d)-/.exec(file)?.[1] ?? []),
+        ),
+      ].map(Number)
+
+    await group.startAll(names(3, 4, 5))
+    await placeGroup({ ...options, replicas: names(0, 1, 2, 3, 4, 5) })
+    for (const host of group.hosts) {
+      await expect.poll(() => storedBy(host.replica), { timeout: 20_000 }).toHaveLength(2)
+      const { replica, status } = host
+      expect(storedBy(replica)).toEqual(status.map(({ partition }) => partition))
+      expect(status.filter(({ term }) => term?.isPrimary).length).toBeLessThanOrEqual(1)
+    }
+
+    await truncateLogs({ ...options, marginEntries: 0 })
+    await group.stop("r0")
+    await placeGroup({ ...options, replicas: names(3, 4, 5) })
+    await group.start("r0")
+    await expect.poll(() => names(0, 1, 2).flatMap(storedBy), { timeout: 20_000 }).toEqual([])
+    expect(group.host("r0")).toMatchObject({ live: true, caughtUp: true, status: [] })
+
+    await expect(changeMembership({ ...options, voters: names(0, 1, 2) })).rejects.toThrow(/is placed/)
+    await changeMembership({ ...options, partition: 2, voters: names(0, 4, 5) })
+    expect(storedBy("r0")).toEqual([2])
+    load.isOver = true
+    await loading
+    for (const key of KEYS) expect(await idle.actor(Counter, key).read()).toBe(load.rounds)
+    expect(await compactGroup(options)).toEqual({ isComplete: true, remains: [] })
+  },
+)
+
+it.concurrent("calls go on if the operator dies between a roster's entry and its copy", async () => {
+  const mode = MODES["state machine"]
+  const Counter = counterOf(mode)
+  await using group = await HostGroup.start([Counter])
+  const options = { servers: group.server.url, mode, voters: 3, replicas: group.names }
+  await placeGroup(options)
+  await using client = await group.connect({ limits: { deadlineMs: 10_000 } })
+  await using connection = await openConnection({ servers: group.server.url, name: "operator" })
+  const log = { group: GroupName("main"), partition: Partition(0) }
+  const roster = { epoch: Epoch(2), voters: group.names.map(ReplicaId), standbys: [ReplicaId("r3")] }
+  await proposeRoster(connection, log, roster)
+  expect(await client.actor(Counter, "a").add(1)).toBe(1)
+  await appendRosterChange(connection, log, roster)
+  expect(await client.actor(Counter, "a").add(1)).toBe(2)
+  await using late = await group.connect({ limits: { deadlineMs: 10_000 } })
+  expect(await late.actor(Counter, "a").add(1)).toBe(3)
+  expect((await placeGroup(options)).rosters).toMatchObject([{ epoch: 3, standbys: [] }])
+}, 60_000)
