@@ -132,8 +132,13 @@ class Cell {
       return void (this.#result = await this.#call(client))
     sentCalls.set(this.type, this.#currentCall)
     // Only a message between partitions can be paused.
-    const receiver = partitionOf({ type: defineActor(this.#currentCall.target).type, key: KEY }, 2)
-    const key = "abcdefgh".split("").find((one) => partitionOf({ type: "Sender", key: one }, 2) !== receiver)
+    const receiver = partitionOf(
+      { type: defineActor(this.#currentCall.target).type, key: KEY },
+      { partitions: 2 },
+    )
+    const key = "abcdefgh"
+      .split("")
+      .find((one) => partitionOf({ type: "Sender", key: one }, { partitions: 2 }) !== receiver)
     await client.actor(Sender, key ?? expect.unreachable()).send(this.type, this.#kind === "timer")
   }
 

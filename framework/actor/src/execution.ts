@@ -1,4 +1,4 @@
-import type { RateLimitShare } from "@lockstep/core"
+import type { RateLimitShare, Ownership } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import type { ActorDefinition } from "./actor-class.ts"
 import type { CrdtAdapter } from "./crdt-adapter.ts"
@@ -121,6 +121,8 @@ export interface ExecutorOptions {
    * exceeds it. The executor then refuses the call.
    */
   readonly throttle?: ((client: string) => RateLimitShare | undefined) | undefined
+  /** Refuses calls to the actors of other partitions. */
+  readonly ownership?: Ownership | undefined
   /** Called before each command. If it returns a promise, the execution waits for that. */
   readonly pause?: () => Promise<void> | undefined
   /** Refuses the methods whose calls have been stuck. */

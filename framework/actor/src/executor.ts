@@ -300,6 +300,10 @@ export class Executor {
       message === undefined && !isRepeated ? this.#options.throttle?.(execution.client) : undefined
     if (exceeded !== undefined) return refuse(...throttledRefusalFor(execution.client, exceeded))
     const { type, key } = execution.actors[command.actor] as ActorToExecute // the caller checked the index
+    const { ownership } = this.#options
+    const mayBeForeign = ownership !== undefined && loaded.row === undefined && message === undefined
+    if (mayBeForeign && command.member !== KEYS_METHOD.name && ownership.isForeign({ type, key }))
+      return refuse(...ownership.refusalFor(execution.client))
     const stuck = this.#options.gate?.admit(type, key, command.member) ?? loaded.stuck
     if (stuck !== undefined)
       return message === undefined

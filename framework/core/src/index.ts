@@ -117,7 +117,8 @@ export {
   writeReturnedOutcome,
   writeThrownErrorOutcome,
 } from "./outcome.ts"
-export { partitionOf } from "./partition.ts"
+export { Ownership, partitioningInRefusal } from "./ownership.ts"
+export { type Partitioning, partitionOf, PARTITIONS_MAX, tagOf } from "./partition.ts"
 export { decodePeerReport, encodePeerReport, type PeerReport } from "./peer.ts"
 export { type FaultModel, voteRequirementFor } from "./quorum.ts"
 export {

@@ -45,6 +45,7 @@ const REFUSALS = [
   "Throttled",
   "Backlogged",
   "Stuck",
+  "Moved",
 ] as const
 
 export type RefusalReason = (typeof REFUSALS)[number]

@@ -1,4 +1,4 @@
-import { partitionOf } from "@lockstep/core"
+import { partitionOf, Ownership, Partition, partitioningInRefusal } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { text } from "./text.ts"
@@ -13,20 +13,22 @@ describe("the partition of an actor", () => {
     ["Counter", "ключ", [1, 0, 3, 27, 243]],
     ["a", "\0b", [1, 1, 5, 29, 645]],
   ] as const)("matches golden values, because a change would strand actors: %s %j", ([type, key, known]) => {
-    expect([2, 3, 8, 64, 1000].map((partitions) => partitionOf({ type, key }, partitions))).toEqual(known)
+    expect([2, 3, 8, 64, 1000].map((partitions) => partitionOf({ type, key }, { partitions }))).toEqual(known)
   })
 
   it("is in range, and is 0 if there is one partition", () => {
     const law = fc.property(actor, fc.integer({ min: 1, max: 2 ** 20 }), (one, partitions) => {
-      const partition = partitionOf(one, partitions)
+      const partition = partitionOf(one, { partitions })
       expect(Number.isInteger(partition) && partition >= 0 && partition < partitions).toBe(true)
-      expect(partitionOf(one, 1)).toBe(0)
+      expect(partitionOf(one, { partitions: 1 })).toBe(0)
     })
     fc.assert(law)
   })
 
   it("depends on both the type and the key", () => {
-    const all = ["a", "b"].flatMap((type) => ["a", "b"].map((key) => partitionOf({ type, key }, 2 ** 20)))
+    const all = ["a", "b"].flatMap((type) =>
+      ["a", "b"].map((key) => partitionOf({ type, key }, { partitions: 2 ** 20 })),
+    )
     expect(new Set(all).size).toBe(4)
   })
 
@@ -34,7 +36,7 @@ describe("the partition of an actor", () => {
     const actors = 20_000
     const sizes = Array.from({ length: partitions }, () => 0)
     for (let i = 0; i < actors; i++) {
-      const partition = partitionOf({ type: "bank/Account", key: `user-${i}` }, partitions)
+      const partition = partitionOf({ type: "bank/Account", key: `user-${i}` }, { partitions })
       sizes[partition] = (sizes[partition] ?? 0) + 1
     }
     // Five standard deviations of a uniform distribution. The keys are fixed, so the test is deterministic.
@@ -43,6 +45,34 @@ describe("the partition of an actor", () => {
   })
 
   it.for([0, NaN])("cannot be computed for %d partitions", (partitions) => {
-    expect(() => partitionOf({ type: "a", key: "b" }, partitions)).toThrow()
+    expect(() => partitionOf({ type: "a", key: "b" }, { partitions })).toThrow()
+  })
+})
+
+describe("placement tags", () => {
+  const tagged = { partitions: 256, tags: true }
+
+  it("decide alone, in every class, and have a golden value", () => {
+    const law = fc.property(actor, ({ type, key }) => {
+      expect(partitionOf({ type, key: `{ada}${key}` }, tagged)).toBe(13)
+    })
+    fc.assert(law)
+  })
+
+  it.for(["ada", "{}ada", "{}{ada}", "{ada", "a{da}"])("leave the key %s where it is without them", (key) => {
+    expect(partitionOf({ type: "A", key }, tagged)).toBe(partitionOf({ type: "A", key }, { partitions: 256 }))
+  })
+
+  it("make a partition refuse foreign actors in words that each client reads", () => {
+    const ownership = Ownership.of(Partition(0), tagged)
+    expect(ownership?.refusalFor("shop--rqhm0_1")).toEqual(["Moved", "256 tags"])
+    expect(ownership?.refusalFor("shop--rq000_1")[0]).toBe("InvalidArgument")
+    expect(["256 tags", "257", "0", ""].map(partitioningInRefusal)).toEqual([
+      tagged,
+      undefined,
+      undefined,
+      undefined,
+    ])
+    expect(Ownership.of(Partition(0), { partitions: 256 })).toBeUndefined()
   })
 })

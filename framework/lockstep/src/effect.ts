@@ -162,6 +162,8 @@ export interface EffectClient {
   >
   /** Lists the keys of a class's actors, like `Client.keys`. Each run of the stream lists them again. */
   readonly keys: (actorClass: ActorClass) => Stream.Stream<string, CallError>
+  /** Returns the number of an actor's partition, like `Client.partitionOf`. */
+  readonly partitionOf: (actorClass: ActorClass, key: string) => Effect.Effect<number, CallError>
   /** The same connection, for code that uses promises. */
   readonly promises: runtime.Client
 }
@@ -344,6 +346,7 @@ function effectClient(client: runtime.Client): EffectClient {
         Effect.map(eventStreamOf),
       ),
     keys: (actorClass) => Stream.suspend(() => streamOf(client.keys(actorClass), failIfCallError)),
+    partitionOf: (actorClass, key) => call({ run: () => client.partitionOf(actorClass, key) }),
     run: (id) => effectRunOf(id, () => client.run<never>(id)), // the caller states the result type
     retry: (error) => Effect.map(call({ run: () => client.retry(error) }), wrapIfRun),
     actor: <Instance extends object>(

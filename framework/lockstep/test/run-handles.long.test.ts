@@ -108,7 +108,9 @@ describe("with replicas", () => {
 
   it("other clients recover a run by its id, in every partition", async () => {
     const keys = ["a", "b", "c", "d é/😀"]
-    expect(new Set(keys.map((key) => partitionOf({ type: "test/Order", key }, 2))).size).toBe(2)
+    expect(new Set(keys.map((key) => partitionOf({ type: "test/Order", key }, { partitions: 2 }))).size).toBe(
+      2,
+    )
     for (const key of keys) {
       const run = await client.actor(Order, key).ship("tea")
       const results = Promise.all([run, second.run(run.id), dynamic.run(run.id)].map((one) => one.result()))

@@ -38,6 +38,8 @@ export {
   type GroupPlacement,
   placedVotersOf,
   recordPlacement,
+  rosterSizeOf,
+  tagsObstacleOf,
   GroupMismatch,
   type GroupPurpose,
   IncompleteGroup,

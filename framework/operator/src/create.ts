@@ -33,6 +33,11 @@ export interface CreateGroupOptions extends Omit<ConnectionOptions, "name"> {
    */
   readonly partitions?: number
   /**
+   * If true, keys that start with the same `{tag}` share a partition, in every class. An existing group can turn this
+   * on only if it has one partition, and never off. Default: the existing group's setting, or false.
+   */
+  readonly tags?: boolean
+  /**
    * Number of replicas that host each partition, for `stateMachine` and `primaryBackup`. Needs `actors`. Call
    * `placeGroup()` to change it, or the replicas, later. Default: every replica hosts every partition.
    */
@@ -107,6 +112,7 @@ export async function createGroup(options: CreateGroupOptions): Promise<CreatedG
       group: GroupName(group),
       replicas,
       partitions,
+      tags: options.tags,
       checkpointEveryBatches,
       log,
       environment,

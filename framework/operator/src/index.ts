@@ -34,7 +34,13 @@ export {
 export { awaitedReplicasOf } from "./membership/awaited-replicas.ts"
 export { MoveRefused, MoveUnfinished } from "./membership/rebalance.ts"
 export { acceptsWorkflows, enableWorkflows } from "./messaging/enable-workflows.ts"
-export { describeLinks, linkChangeOf, linkGroups, type LinkGroupsOptions } from "./messaging/link-groups.ts"
+export {
+  checkReadsLinks,
+  describeLinks,
+  linkChangeOf,
+  linkGroups,
+  type LinkGroupsOptions,
+} from "./messaging/link-groups.ts"
 export {
   changeOutbox,
   type CommittedOutbox,

@@ -169,6 +169,7 @@ export type {
   SubmittedCall,
 } from "./protocol/mode.ts"
 export type { QuorumObserver, QuorumRoundResult, QuorumStatus } from "./protocol/quorum.ts"
+export { PartitionMap } from "./client/partition-map.ts"
 export { ReplicaContracts } from "./protocol/replica-contracts.ts"
 export type {
   BackupReplicationObserver,

@@ -7,6 +7,7 @@ import {
   type LogOrigin,
   UnknownGroup,
   UnsafeSetting,
+  tagsObstacleOf,
 } from "@lockstep/nats"
 import { releaseSeeds, firstPlacementOf } from "@lockstep/operator"
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
@@ -45,7 +46,7 @@ export async function planGroupCreation(
   }
   const pool = poolOf(deployment)
   const voters = pool === undefined ? names.join(", ") : `${pool.voters} of ${names.length} replicas`
-  const text = `create group ${group}: partitions ${partitions}, copies ${log.copies}, voters ${voters}`
+  const text = `create group ${group}: partitions ${partitions}${manifest.tags ? " with tags" : ""}, copies ${log.copies}, voters ${voters}`
   if (startEmpty.includes(group)) {
     const run = async (): Promise<void> => {
       await retireSurvivors(
@@ -81,11 +82,11 @@ export async function finishGroup(deployment: Deployment): Promise<void> {
 /**
  * Plans the step that raises the logs' `copies` and `maxBytes` settings to the manifest's values. Returns an
  * empty list if the settings already match. Throws a `Failure` if the manifest lowers either setting or
- * changes the number of partitions.
+ * changes the number of partitions. Also plans turning tags on, where that is possible.
  */
 export function planLogGrowth(
   { connection, manifest, classes }: Deployment,
-  { logs }: GroupStatusSnapshot,
+  { logs, tags = false }: GroupStatusSnapshot,
 ): ReadonlyArray<ApplyStep> {
   const { group, partitions, log, placeOf } = manifest
   if (logs.length !== partitions)
@@ -93,6 +94,13 @@ export function planLogGrowth(
       "refused",
       `${placeOf("partitions")}: the number of partitions of an existing group cannot be changed. Nothing was changed.`,
       `set partitions: ${logs.length} in the manifest, or create a separate group under a new name`,
+    )
+  const obstacle = tagsObstacleOf({ partitions, tags }, manifest)
+  if (obstacle !== undefined)
+    throw new Failure(
+      "refused",
+      `${placeOf("tags")}: group ${group} has tags: ${tags}, and ${obstacle}. Nothing was changed.`,
+      `set tags: ${tags} for this group, or create a separate group under a new name`,
     )
   const found = { copies: logs.map((one) => one.copiesWanted), maxBytes: logs.map((one) => one.bytesMax) }
   const growths = (["copies", "maxBytes"] as const).flatMap((name) => {
@@ -109,7 +117,10 @@ export function planLogGrowth(
     const { replicas, authority } = await describeGroup(connection, GroupName(group))
     await createLogs(connection, { manifest, classes }, { replicas, signed: authority !== undefined })
   }
-  return growths.length === 0 ? [] : [{ text: `grow the log: ${growths.join(", ")}`, run }]
+  return [
+    ...(growths.length === 0 ? [] : [{ text: `grow the log: ${growths.join(", ")}`, run }]),
+    ...(manifest.tags === tags ? [] : [{ text: "turn placement tags on", run }]),
+  ]
 }
 
 /** Returns one message for each log that has fewer up-to-date copies than configured. */
@@ -149,6 +160,7 @@ export async function createLogs(
     group: GroupName(group),
     replicas: fixed.replicas ?? replicas.map(({ name }) => ReplicaId(name)),
     partitions,
+    tags: manifest.tags,
     checkpointEveryBatches: fixed.checkpointEveryBatches ?? CHECKPOINT_EVERY_BATCHES,
     log,
     authority,

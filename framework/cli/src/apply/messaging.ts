@@ -13,6 +13,7 @@ import {
   MessagingUnconfirmed,
   type OutboxChangeSource,
   readOutboxes,
+  checkReadsLinks,
 } from "@lockstep/operator"
 import { Failure } from "@lockstep/operator/text"
 import { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "@lockstep/replication"
@@ -122,12 +123,17 @@ function wantedLinksOf({ manifest: own }: Deployment, all: ReadonlyArray<Deploym
     .flatMap((name) =>
       all.filter(({ manifest, classes }) => manifest.group === name && hasMessaging(classes.actors)),
     )
-    .map(({ manifest, classes: { actors, mode } }) => ({
-      group: GroupName(manifest.group),
-      partitions: manifest.partitions,
-      quorum: mode.traits.decides === "votes" ? mode.quorum : 1,
-      classes: actors.map((actorClass) => defineActor(actorClass).type).toSorted(),
-    }))
+    .map(linkTo)
+}
+
+function linkTo({ manifest, classes: { actors, mode } }: Deployment): Link {
+  return {
+    group: GroupName(manifest.group),
+    partitions: manifest.partitions,
+    ...(manifest.tags && { tags: true }),
+    quorum: mode.traits.decides === "votes" ? mode.quorum : 1,
+    classes: actors.map((actorClass) => defineActor(actorClass).type).toSorted(),
+  }
 }
 
 async function tryReadOutboxes({ connection, manifest, timeoutMs }: Deployment): Promise<Outboxes> {
@@ -187,6 +193,7 @@ async function changeLinks(
     ...link,
     quorum: running[index + 1]?.link.quorum ?? link.quorum,
   }))
+  await checkReadsLinks(connection, { group: manifest.group, deadlineMs: timeoutMs }, links)
   const dropped = new Set(removed)
   await change(deployment, ({ settings }) => {
     for (const { group } of settings.links) if (!names.includes(group)) dropped.add(group)

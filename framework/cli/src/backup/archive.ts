@@ -21,6 +21,8 @@ export interface ArchivedGroup extends Pick<Offer, "mode" | "shapes" | "partitio
   readonly checkpointEveryBatches: number | undefined
   /** Present if the group has an outbox, which only classes with `messaging: true` can load. */
   readonly messaging?: true
+  /** Present if the group places actors by the tags of their keys. */
+  readonly tags?: true
 }
 
 export type ArchiveRecord = ArchivedGroup | SnapshotRecord

@@ -45,10 +45,19 @@ export async function* readLiveGroup(
   const { connection, mode } = source
   const time = new Date().toISOString()
   const descriptor = await describeGroup(connection, GroupName(source.group))
-  const { group, partitions, authority, checkpointEveryBatches } = descriptor
+  const { group, partitions, tags, authority, checkpointEveryBatches } = descriptor
   const live = new LiveGroup(source, descriptor, without)
   const described = await live.inspect()
-  yield { _tag: "Group", group, time, ...described, partitions, authority, checkpointEveryBatches }
+  yield {
+    _tag: "Group",
+    group,
+    time,
+    ...described,
+    partitions,
+    ...(tags && { tags }),
+    authority,
+    checkpointEveryBatches,
+  }
   for (const [index, roster] of descriptor.rosters.entries()) {
     const access = { connection, log: { group, partition: Partition(index) }, mode }
     yield* downloadSnapshot(access, await live.checkpoint(access, roster))

@@ -1,4 +1,3 @@
-import { partitionOf } from "@lockstep/core"
 import { MessagingRefused } from "@lockstep/operator"
 import {
   compareChannels,
@@ -83,9 +82,7 @@ async function probeCalls(
     return printStderr(`Warning: ${subject} waits until you terminate its run: ${cause.problem}.`)
   }
   printEscaped(`${subject} fails with ReplyLost, once the channels deliver in both directions.`)
-  for (const [partition, own] of dryRun
-    ? []
-    : Map.groupBy(runs, (run) => partitionOf(run, caller.partitions.length)))
+  for (const [partition, own] of dryRun ? [] : Map.groupBy(runs, (run) => caller.partitionOf(run)))
     for (let start = 0; start < own.length; start += ENTRY_RUNS_MAX) {
       const tokens = own.slice(start, start + ENTRY_RUNS_MAX).map(({ token }) => token)
       await caller.change({ _tag: "Probe", group: callee.name, tokens }, partition)

@@ -111,6 +111,7 @@ async function planGroup(
     time,
     authority,
     checkpointEveryBatches: undefined,
+    ...(manifest.tags && ({ tags: true } as const)), // the lost log had the setting, so the rows must confirm it
     ...described,
     // No replica of a placed group need have the files of the last partition.
     ...(isPlaced && {

@@ -1,5 +1,5 @@
-import { defineActor, WrongBuild } from "@lockstep/actor"
-import { GroupName, OPERATOR_SOURCE, Partition } from "@lockstep/core"
+import { defineActor, WrongBuild, OUTBOX_CLASS, parseActorRowId } from "@lockstep/actor"
+import { GroupName, OPERATOR_SOURCE, Partition, partitionOf, tagOf } from "@lockstep/core"
 import {
   append,
   type Connection,
@@ -10,10 +10,12 @@ import {
   readSeedStart,
   readStreamInfo,
   streamName,
+  tagsObstacleOf,
 } from "@lockstep/nats"
 import { SeedWriter } from "@lockstep/operator"
-import { encodeCheckpointRequest } from "@lockstep/replication"
-import { checkClassShapes, possibleGroupsOf } from "@lockstep/runtime"
+import { encodeCheckpointRequest, decodeBucket } from "@lockstep/replication"
+import { checkClassShapes, possibleGroupsOf, type SnapshotRecord } from "@lockstep/runtime"
+import { Failure } from "@lockstep/operator/text"
 import { createLogs } from "../apply/logs.ts"
 import type { ArchivedGroup } from "../backup/archive.ts"
 import { describeClasses, findFaultToleranceGaps } from "../project/classes.ts"
@@ -126,7 +128,10 @@ export class RestoreTarget {
     if (this.#origins[partition] !== undefined) return undefined
     const writer = new SeedWriter(this.#connection, this.name, this.group.classes.mode)
     return {
-      add: (record) => writer.add(record),
+      add: (record) => {
+        this.#checkTags(partition, record)
+        return writer.add(record)
+      },
       end: async () => void (this.#origins[partition] = { source: this.#source, ...(await writer.end()) }),
     }
   }
@@ -144,6 +149,22 @@ export class RestoreTarget {
     const entries = this.group.classes.mode.traits.decides === "votes" ? 2 : 1
     for (const [index, { firstSeq }] of origins.entries())
       for (let left = firstSeq === undefined ? 0 : entries; left > 0; left--) await this.#appendRequest(index)
+  }
+
+  /** Throws a `Failure` if callers would not find an actor. The replicas' files do not record the setting `tags`. */
+  #checkTags(partition: number, record: SnapshotRecord): void {
+    const { manifest } = this.group
+    if (record._tag !== "Bucket" || manifest.partitions === 1) return
+    for (const [id] of decodeBucket(record.bytes, record.index)) {
+      const actor = parseActorRowId(id)
+      if (actor === undefined || actor.type === OUTBOX_CLASS.type || tagOf(actor.key) === undefined) continue
+      if (partitionOf(actor, manifest) !== partition)
+        throw new Failure(
+          "refused",
+          `${manifest.placeOf("tags")}: the actors of group ${this.name} were placed with tags: ${!manifest.tags}. Its logs were not created.`,
+          `set tags: ${!manifest.tags} in the manifest, and run the same command again`,
+        )
+    }
   }
 
   async #appendRequest(partition: number): Promise<void> {
@@ -190,6 +211,12 @@ function matchProject(project: Project, saved: ArchivedGroup): ProjectGroup {
     throw refusal(
       `${matched.manifest.placeOf("partitions")}: group ${group} was saved with ${partitions} partitions, but the manifest gives it ${matched.manifest.partitions}.`,
       `set partitions: ${partitions} in the manifest`,
+    )
+  const obstacle = tagsObstacleOf(saved, matched.manifest)
+  if (obstacle !== undefined)
+    throw refusal(
+      `${matched.manifest.placeOf("tags")}: group ${group} was saved with tags: ${saved.tags === true}, and ${obstacle}.`,
+      `set tags: ${saved.tags === true} in the manifest`,
     )
   throwIfManifestErrors(findFaultToleranceGaps(matched.manifest, matched.classes))
   return matched

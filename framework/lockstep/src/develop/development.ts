@@ -36,6 +36,8 @@ export interface DevelopOptions {
   readonly replicas?: number
   /** Number of partitions in each group. Not available for `developSites`. Default: 1. */
   readonly partitions?: number
+  /** Whether keys that start with the same `{tag}` share a partition. Not available for `developSites`. Default: false. */
+  readonly tags?: boolean
   /**
    * The limit for code that never ends, and the reaction to it. With `endsProcess`, such code ends this process, so a
    * test fails instead of hanging. Default: a report after 5 s of CPU time.
@@ -138,7 +140,7 @@ export async function develop(
             environment: "development",
             accept: ["unverified-callers"],
             watchdog: options.watchdog ?? {},
-            create: { replicas: names, partitions: options.partitions ?? 1 },
+            create: { replicas: names, partitions: options.partitions ?? 1, tags: options.tags },
             onEvent: (event) => onEvent({ ...event, replica }),
           },
           offsetsOf,
@@ -193,7 +195,7 @@ export async function developSites(
     onEvent: listener,
     watchdog = {},
     ...replaced
-  }: Omit<DevelopOptions, "partitions"> = {},
+  }: Omit<DevelopOptions, "partitions" | "tags"> = {},
 ): Promise<DevelopedSites> {
   const dependencies = providersOf(replaced)
   const stack = new AsyncDisposableStack()

@@ -1,5 +1,13 @@
 import { randomUUID } from "node:crypto"
-import { type GroupName, Partition, ReplicaId, type Roster, SEMANTICS_VERSION } from "@lockstep/core"
+import {
+  type GroupName,
+  Partition,
+  ReplicaId,
+  type Roster,
+  SEMANTICS_VERSION,
+  type Partitioning,
+  PARTITIONS_MAX,
+} from "@lockstep/core"
 import type { StreamInfo } from "@nats-io/jetstream"
 import { type LogSettingsReconcileOptions, reconcileLogSettings } from "./adjust.ts"
 import type { Connection } from "../connection/connection.ts"
@@ -39,6 +47,8 @@ export interface GroupDescriptor {
   readonly rosters: ReadonlyArray<Roster>
   /** Number of partitions. */
   readonly partitions: number
+  /** Present if keys that start with the same `{tag}` share a partition. */
+  readonly tags?: true
   /** The unique id of each partition's log. */
   readonly logIds: ReadonlyArray<string>
   /**
@@ -80,6 +90,26 @@ export function foundersOf(
   partition: number,
 ): ReadonlyArray<ReplicaId> {
   return placement?.founders[partition] ?? replicas
+}
+
+/** Returns the number of voters that a partition is meant to have. It bounds f, however large the pool is. */
+export function rosterSizeOf({
+  placement,
+  replicas,
+}: Pick<GroupDescriptor, "placement" | "replicas">): number {
+  return placement?.voters ?? replicas.length
+}
+
+/** Returns why a group cannot have the wanted setting `tags`, or undefined if it can. */
+export function tagsObstacleOf(
+  { partitions, tags = false }: Partitioning,
+  wanted: Pick<Partitioning, "tags">,
+): string | undefined {
+  if ((wanted.tags ?? tags) === tags) return undefined
+  if (tags) return "tags cannot be turned off, because callers and linked groups route by them"
+  return partitions === 1
+    ? undefined
+    : `only a new group or one with a single partition can turn tags on, because the actors of its ${partitions} partitions would be looked for in the wrong ones`
 }
 
 /** The mode and the classes that a group was created for. Callers and replicas find a class's group by it. */
@@ -153,38 +183,39 @@ export class GroupMismatch extends Error {
  */
 export class IncompleteGroup extends GroupMismatch {}
 
+interface RequestedGroup {
+  readonly group: GroupName
+  readonly replicas: ReadonlyArray<ReplicaId>
+  readonly partitions: number
+  /** If omitted, a new group has no tags, and an existing group keeps its setting. */
+  readonly tags?: boolean | undefined
+  readonly checkpointEveryBatches: number
+  readonly log: LogSettings
+  readonly environment: Environment
+  readonly accept: ReadonlyArray<AcceptedRisk>
+  /**
+   * Public key of the authority that issues the group's signing credentials. If omitted, a newly created
+   * group does not use signatures, and an existing group's authority is not checked.
+   */
+  readonly authority?: string | undefined
+  /**
+   * What to do if the group already exists with log settings that differ from the requested ones. If
+   * omitted, differences are ignored.
+   */
+  readonly adjustment?: LogSettingsReconcileOptions
+  /** Recorded in a new group. An existing group keeps its record. */
+  readonly createdFor?: GroupPurpose | undefined
+  /** Recorded in a new group. An existing group keeps its placement. */
+  readonly placement?: GroupPlacement | undefined
+  /** For each partition, how its new log replaces a lost one. */
+  readonly origins?: ReadonlyArray<LogOrigin> | undefined
+}
+
 /**
  * Creates the group's logs unless they exist. Several replicas may call this concurrently. Rejects with
  * GroupMismatch or UnsafeSetting.
  */
-export async function createGroup(
-  connection: Connection,
-  options: {
-    readonly group: GroupName
-    readonly replicas: ReadonlyArray<ReplicaId>
-    readonly partitions: number
-    readonly checkpointEveryBatches: number
-    readonly log: LogSettings
-    readonly environment: Environment
-    readonly accept: ReadonlyArray<AcceptedRisk>
-    /**
-     * Public key of the authority that issues the group's signing credentials. If omitted, a newly created
-     * group does not use signatures, and an existing group's authority is not checked.
-     */
-    readonly authority?: string | undefined
-    /**
-     * What to do if the group already exists with log settings that differ from the requested ones. If
-     * omitted, differences are ignored.
-     */
-    readonly adjustment?: LogSettingsReconcileOptions
-    /** Recorded in a new group. An existing group keeps its record. */
-    readonly createdFor?: GroupPurpose | undefined
-    /** Recorded in a new group. An existing group keeps its placement. */
-    readonly placement?: GroupPlacement | undefined
-    /** For each partition, how its new log replaces a lost one. */
-    readonly origins?: ReadonlyArray<LogOrigin> | undefined
-  },
-): Promise<GroupDescriptor> {
+export async function createGroup(connection: Connection, options: RequestedGroup): Promise<GroupDescriptor> {
   const { group, partitions, log, adjustment, placement } = options
   checkCounts(options)
   checkLogSizes(log)
@@ -222,13 +253,15 @@ export async function createGroup(
     // more logs to the group.
     const first = await awaitLog(connection, group, Partition(0), options)
     checkSameGroup(first, options)
+    if (options.tags === true && first.config.metadata?.[META.tags] === undefined)
+      await updateStream(connection, config.name, ({ metadata }) => ({
+        metadata: { ...metadata, [META.tags]: "1" },
+      }))
     authority = parseLogIdentity(first.config.metadata).authority
     isPlacedElsewhere = placement === undefined && placedVotersOf(first.config.metadata) !== undefined
   }
   return describeGroup(connection, group, options)
 }
-
-type RequestedGroup = Parameters<typeof createGroup>[1]
 
 function settingsMetadataOf(options: RequestedGroup, index: number): Readonly<Record<string, string>> {
   const { replicas, partitions, log, placement } = options
@@ -239,6 +272,7 @@ function settingsMetadataOf(options: RequestedGroup, index: number): Readonly<Re
     [START_MARKERS_ENABLED_METADATA_KEY]: "1",
     [META.semantics]: String(SEMANTICS_VERSION),
     [META.partitions]: String(partitions),
+    ...(options.tags === true && { [META.tags]: "1" }),
     [META.checkpoints]: String(options.checkpointEveryBatches),
     [META.checkpointBytes]: String(checkpointEveryBytes(log)),
     ...purposeMetadataOf(options.createdFor),
@@ -246,7 +280,9 @@ function settingsMetadataOf(options: RequestedGroup, index: number): Readonly<Re
   }
 }
 
-function checkCounts({ partitions, checkpointEveryBatches }: RequestedGroup): void {
+function checkCounts({ partitions, tags = false, checkpointEveryBatches }: RequestedGroup): void {
+  if (typeof tags !== "boolean")
+    throw new TypeError(`tags must be true or false, not ${JSON.stringify(tags)}`)
   if (!Number.isSafeInteger(partitions) || partitions < 1 || partitions > PARTITIONS_MAX)
     throw new RangeError(
       `partitions must be an integer from 1 to ${PARTITIONS_MAX}, not ${JSON.stringify(partitions)}`,
@@ -264,7 +300,7 @@ function checkCounts({ partitions, checkpointEveryBatches }: RequestedGroup): vo
  */
 function checkSameGroup(
   log: StreamInfo,
-  { group, replicas, partitions, authority, placement }: RequestedGroup,
+  { group, replicas, partitions, tags, authority, placement }: RequestedGroup,
 ): void {
   const metadata = log.config.metadata ?? {}
   const compare = (what: string, is: string, wanted: string): void => {
@@ -280,6 +316,15 @@ function checkSameGroup(
       "call placeGroup() to place the partitions of an existing group",
     )
   compare("partitions", metadata[META.partitions] ?? "", String(partitions))
+  const obstacle = tagsObstacleOf({ partitions, tags: META.tags in metadata }, { tags })
+  if (obstacle !== undefined)
+    throw new GroupMismatch(
+      group,
+      "tags",
+      String(!tags),
+      String(tags),
+      `${obstacle}. Keep the setting, or create a group with a different name`,
+    )
   if (authority !== undefined) checkAuthority(group, log, authority)
 }
 
@@ -331,6 +376,7 @@ export async function describeGroup(
     replicas: poolOf(metadata),
     rosters,
     partitions,
+    ...(META.tags in metadata && { tags: true }),
     logIds,
     ...signed,
     ...(META.semantics in metadata && { semantics: Number(metadata[META.semantics]) }),
@@ -394,14 +440,13 @@ function entryBytesMax({ nats }: Connection, { config }: StreamInfo): number {
   return Math.min(ofLog, nats.info?.max_payload ?? ofLog)
 }
 
-/** Maximum number of partitions in a group. Each partition's log is a separate Raft group in JetStream. */
-const PARTITIONS_MAX = 256
 const META = {
   semantics: "lockstep.semantics",
   partitions: "lockstep.partitions",
   checkpoints: "lockstep.checkpoint_every_batches",
   checkpointBytes: "lockstep.checkpoint_every_bytes",
   voters: "lockstep.voters",
+  tags: "lockstep.tags",
   pool: "lockstep.pool",
   mode: "lockstep.mode",
   settings: "lockstep.mode_settings",

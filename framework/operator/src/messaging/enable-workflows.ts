@@ -22,7 +22,7 @@ export async function enableWorkflows(
     (await readOutboxes(connection, { group, deadlineMs })).every(acceptsWorkflows) ? [] : [group],
   )
   const lacking = (await Promise.all(found)).flat()
-  for (const group of lacking) await checkSupport(connection, group, deadlineMs)
+  for (const group of lacking) await checkSupport(connection, { group, capability: "Workflows", deadlineMs })
   for (const group of lacking)
     await changeOutbox(connection, {
       group,
@@ -37,14 +37,27 @@ export function acceptsWorkflows({ reports }: CommittedOutbox): boolean {
   return reports.every((report) => report.acceptsWorkflows === true)
 }
 
+const PURPOSES = { Workflows: "accept the calls of workflows", Tags: "send to a group with placement tags" }
+
 /** An earlier version of Lockstep would skip the change, and its state would then differ from that of the others. */
-async function checkSupport(connection: Connection, group: string, deadlineMs = Infinity): Promise<void> {
+export async function checkSupport(
+  connection: Connection,
+  {
+    group,
+    capability,
+    deadlineMs = Infinity,
+  }: {
+    readonly group: string
+    readonly capability: keyof typeof PURPOSES
+    readonly deadlineMs: number | undefined
+  },
+): Promise<void> {
   using survey = new OutboxSurvey(connection, await describeGroup(connection, GroupName(group)))
   await survey.until(
-    () => (survey.supportFor("Workflows").silent.length === 0 ? true : undefined),
+    () => (survey.supportFor(capability).silent.length === 0 ? true : undefined),
     performance.now() + Math.min(deadlineMs, ANSWER_WAIT_MS),
   )
-  const { outdated, silent } = survey.supportFor("Workflows")
+  const { outdated, silent } = survey.supportFor(capability)
   const causes = [
     ...(outdated.length > 0 ? [`an earlier version of Lockstep runs on ${outdated.join(", ")}`] : []),
     ...(silent.length > 0 ? [`${silent.join(", ")} did not answer`] : []),
@@ -52,6 +65,6 @@ async function checkSupport(connection: Connection, group: string, deadlineMs = 
   if (causes.length > 0)
     throw new MessagingRefused(
       "earlier-release",
-      `group ${group} can accept the calls of workflows only when all its replicas support them, but ${causes.join(", and ")}`,
+      `group ${group} can ${PURPOSES[capability]} only when all its replicas support them, but ${causes.join(", and ")}`,
     )
 }

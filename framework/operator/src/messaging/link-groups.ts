@@ -8,8 +8,8 @@ import {
   openConnection,
 } from "@lockstep/nats"
 import type { Link, OutboxChange } from "@lockstep/replication"
-import { enableWorkflows } from "./enable-workflows.ts"
-import { changeOutbox, MessagingRefused, noMessagingError, readGroupProfile } from "./outbox.ts"
+import { enableWorkflows, checkSupport } from "./enable-workflows.ts"
+import { changeOutbox, MessagingRefused, noMessagingError, readGroupProfile, readOutboxes } from "./outbox.ts"
 
 /** Options for {@link linkGroups}. */
 export interface LinkGroupsOptions extends Omit<ConnectionOptions, "name"> {
@@ -36,7 +36,7 @@ export interface LinkGroupsOptions extends Omit<ConnectionOptions, "name"> {
  * `status.<group>.*` and `_INBOX.>`.
  *
  * Rejects with MessagingRefused if a group has no class with `messaging: true`, if the groups are not signed by the
- * same authority, or if a replica does not report support for workflows that it needs. Rejects with
+ * same authority, or if a replica does not report support for workflows or tags that it needs. Rejects with
  * MessagingUnconfirmed, LogUnavailable, ServerTooOld or UnknownGroup; some links may then exist in one direction only,
  * and their messages wait until you call it again.
  *
@@ -60,6 +60,7 @@ export async function linkGroups(options: LinkGroupsOptions): Promise<void> {
   const called = names.filter((name) =>
     described.some(({ link, hasWorkflows }) => hasWorkflows && link.group !== name),
   )
+  for (const group of names) await checkReadsLinks(connection, { group, deadlineMs }, links)
   await enableWorkflows(connection, called, deadlineMs)
   for (const group of names)
     await changeOutbox(connection, {
@@ -89,16 +90,29 @@ export async function describeLinks(
   checkSameAuthority(groups)
   return await Promise.all(
     groups.map(async (descriptor): Promise<LinkedGroup> => {
-      const { group, partitions } = descriptor
+      const { group, partitions, tags } = descriptor
       const { usesMessaging, quorum, classes, hasWorkflows } = await readGroupProfile(
         connection,
         descriptor,
         deadlineMs,
       )
       if (!usesMessaging) throw noMessagingError(group)
-      return { link: { group, partitions, quorum, classes }, hasWorkflows }
+      return { link: { group, partitions, ...(tags && { tags }), quorum, classes }, hasWorkflows }
     }),
   )
+}
+
+/** Rejects with MessagingRefused if a group is to get its first link with tags, and a replica may not read that. */
+export async function checkReadsLinks(
+  connection: Connection,
+  own: { readonly group: string; readonly deadlineMs: number | undefined },
+  wanted: ReadonlyArray<Link>,
+): Promise<void> {
+  const hasTags = ({ group, tags }: Link): boolean => tags === true && group !== own.group
+  if (!wanted.some(hasTags)) return
+  const outboxes = await readOutboxes(connection, own)
+  if (!outboxes.every(({ settings }) => settings.links.some(hasTags)))
+    await checkSupport(connection, { ...own, capability: "Tags" })
 }
 
 /** Returns the change that replaces a partition's links. Undefined if it has the wanted ones. */

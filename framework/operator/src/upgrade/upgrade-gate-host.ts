@@ -71,6 +71,7 @@ export class PreUpgradeCheckRunner implements Disposable {
       {
         ...place,
         partitions: of.group.partitions,
+        tags: of.group.tags,
         roster,
         logId,
         build,

@@ -83,6 +83,8 @@ export function itemsOf(entry: MessagingEntry | undefined): ReadonlyArray<Messag
 /** Whether replicas of execution rules 3 find the entry malformed. Under those rules, every replica must. */
 export function isNewInRules4(entry: MessagingEntry): boolean {
   if (entry._tag === "Bundle") return true
+  if (entry._tag === "Change" && entry.change._tag === "Link")
+    return entry.change.links.some(({ tags }) => tags)
   if (entry._tag === "Change") return ["Runs", "Lease", "Probe"].includes(entry.change._tag)
   return entry._tag === "Results" && entry.reports.some(({ kind }) => kind === "threw")
 }

@@ -31,6 +31,7 @@ import {
   unlessMalformed,
   invariant,
   SEMANTICS_VERSION,
+  Ownership,
 } from "@lockstep/core"
 import { flag, varint } from "@lockstep/core/codec"
 import type { PartitionAddress } from "./address.ts"
@@ -83,6 +84,7 @@ export interface OutboxOptions {
   readonly partition: Partition
   /** The number of partitions in the own group. */
   readonly partitions: number
+  readonly tags?: boolean | undefined
   readonly logId: string
   /** The number of the own group's voters that must say the same. */
   readonly quorum: number
@@ -122,6 +124,7 @@ export class TransactionalOutbox {
   /** Set in a mode that executes workflows. */
   workflows: WorkflowHooks | undefined
   readonly #options: OutboxOptions
+  readonly #ownership: Ownership | undefined
   readonly #store = new RowStore()
   readonly #inbox: RowTable<number, Delivery>
   readonly #waiting: WaitingMessages
@@ -142,10 +145,11 @@ export class TransactionalOutbox {
   #isInStep = false
 
   constructor(options: OutboxOptions) {
-    const { group, partition, partitions, quorum, logId, definitions } = options
+    const { group, partition, partitions, tags, quorum, logId, definitions } = options
     const [store, { backlog }] = [this.#store, this]
-    const own: Link = { group, partitions, quorum, classes: [...definitions.keys()] }
+    const own: Link = { group, partitions, ...(tags && { tags }), quorum, classes: [...definitions.keys()] }
     this.#options = options
+    this.#ownership = Ownership.of(partition, options)
     this.address = { group, partition }
     this.#hasWorkflows = usesWorkflows(definitions)
     this.#routes = new Routes(own, [])
@@ -652,7 +656,7 @@ export class TransactionalOutbox {
   /** Puts a message into the inbox or into a channel. Returns the number of its delivery, or 0 if it has none. */
   #route(group: GroupName, message: Message, timer: number): number {
     const link = this.#routes.linkTo(group)
-    const to = link && { group, partition: partitionOf(message, link.partitions) }
+    const to = link && { group, partition: partitionOf(message, link) }
     if (to !== undefined && !this.#isLocal(to)) {
       this.outbound.push(to, message)
       return 0
@@ -678,7 +682,7 @@ export class TransactionalOutbox {
     if (messages.some(({ step }) => step !== undefined) && !this.supportsWorkflows)
       throw new Malformed("workflows are not enabled")
     for (const [index, message] of messages.entries())
-      this.#enqueue({
+      this.#accept({
         number: ++this.#counter,
         id: `${prefix}/${index}`,
         senderGroup: from.group,
@@ -686,6 +690,15 @@ export class TransactionalOutbox {
         message,
       })
     this.inbound.moveCursor(from, batch)
+  }
+
+  /** Takes a message that another partition has routed. Its actor executes only in the partition that owns it. */
+  #accept(delivery: Delivery): void {
+    if (this.#ownership?.isForeign(delivery.message) !== true) return void this.#enqueue(delivery)
+    this.#bury(delivery, {
+      code: "Misrouted",
+      detail: `group ${delivery.senderGroup} sent it to a partition that does not own the actor; link the groups again, and send a new message`,
+    })
   }
 
   /** Returns false if the message has become a dead letter instead. */
@@ -788,7 +801,7 @@ export class TransactionalOutbox {
     const group = undone ?? (isUnsent ? this.#routes.groupOf({ type: message.type }) : undefined)
     if (group !== undefined) return void this.#route(group, message, 0)
     const next = { ...delivery, number: ++this.#counter, message }
-    if (named === undefined || !isUnsent || !this.rescuesRuns) return void this.#enqueue(next)
+    if (named === undefined || !isUnsent || !this.rescuesRuns) return this.#accept(next)
     this.#bury(next, {
       code: "Unlinked",
       detail: `${message.type} is neither in this group nor in a linked one`,

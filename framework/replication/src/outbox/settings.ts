@@ -18,6 +18,8 @@ export interface OutboxSettings {
 export interface Link {
   readonly group: GroupName
   readonly partitions: number
+  /** Present if that group places actors by the tags of their keys. */
+  readonly tags?: true
   /** The number of that group's voters that must send the same batch or cursor. */
   readonly quorum: number
   /** The classes that it hosts. A class that names its group need not be listed. */
@@ -67,12 +69,27 @@ export const INITIAL_SETTINGS: OutboxSettings = {
 
 const positive = withValidation(varint, (value) => value > 0, "a messaging setting must be positive")
 
-export const linkCodec: Codec<Link> = struct({
-  group: groupCodec,
-  partitions: positive,
-  quorum: positive,
-  classes: list(text),
-})
+/** Precedes the count of a group with tags. Earlier versions of Lockstep, which would misroute, find it malformed. */
+const TAGS_MARK = 0
+
+const partitioningCodec: Codec<Pick<Link, "partitions" | "tags">> = {
+  write(to, { partitions, tags }) {
+    if (tags === true) to.varint(TAGS_MARK)
+    to.varint(partitions)
+  },
+  read(from) {
+    const first = from.varint()
+    return first === TAGS_MARK ? { partitions: positive.read(from), tags: true } : { partitions: first }
+  },
+}
+
+export const linkCodec: Codec<Link> = mapCodec(
+  struct({ group: groupCodec, partitioning: partitioningCodec, quorum: positive, classes: list(text) }),
+  {
+    toWire: (link: Link) => ({ ...link, partitioning: link }),
+    fromWire: ({ group, partitioning, quorum, classes }) => ({ group, ...partitioning, quorum, classes }),
+  },
+)
 
 export const limitsCodec: Codec<MessagingLimits> = struct({
   classBacklogBytes: positive,

@@ -178,6 +178,8 @@ export interface ReplicaOptions extends PartitionMembership {
   readonly determinism: Determinism
   /** The number of partitions in the group, which decides where messages go. Default: 1. */
   readonly partitions?: number
+  /** Whether the group places actors by the tags of their keys. Default: false. */
+  readonly tags?: boolean | undefined
   /**
    * Whether client ids contain authenticated caller names. Must be the same on all replicas.
    * - `"named"`: they do.

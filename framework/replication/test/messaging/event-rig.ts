@@ -79,7 +79,7 @@ export class EventRig {
     this.nowMs++
     for (const [partition, replicas] of this.partitions.entries()) {
       const own = emitted.filter(
-        ([key]) => partitionOf({ type: "Agent", key }, this.partitions.length) === partition,
+        ([key]) => partitionOf({ type: "Agent", key }, { partitions: this.partitions.length }) === partition,
       )
       for (const [index, replica] of replicas.entries())
         if (only?.includes(index) ?? true) replica.execute(this.nowMs, own)

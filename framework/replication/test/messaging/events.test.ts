@@ -43,7 +43,7 @@ describe("a subscriber", () => {
     const rig = new EventRig(3)
     const { start } = rig.subscribe()
     rig.emit(numbers(12).map((i) => [`k${i % 6}`, i]))
-    const client = new WatchRig(rig, partitionOf({ type: "Agent", key: "k2" }, 3))
+    const client = new WatchRig(rig, partitionOf({ type: "Agent", key: "k2" }, { partitions: 3 }))
     const [first, second, ...others] = client.subscribe("k2", start).received
     expect([first?.event, second?.event, others]).toEqual([2, 8, []])
     expect(client.subscribe("k2", first?.cursor).events).toEqual([8])

@@ -19,7 +19,7 @@ export class PartitionedGroup {
       clusterOf(this, { partition: Partition(i), partitions: count, semantics }),
     )
     for (let i = 0; i < 20 * count; i++)
-      this.#keys[partitionOf({ type: "Agent", key: `${i}` }, count)] = `${i}`
+      this.#keys[partitionOf({ type: "Agent", key: `${i}` }, { partitions: count })] = `${i}`
     this.advance(500, 500)
   }
 

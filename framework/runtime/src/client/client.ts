@@ -8,6 +8,7 @@ import {
   defineActor,
   type RunAddress,
   type RunHandle,
+  checkActorKey,
 } from "@lockstep/actor"
 import {
   bytesOf,
@@ -124,6 +125,14 @@ export interface Client extends AsyncDisposable {
    */
   keys(actorClass: ActorClass): AsyncIterable<string>
   /**
+   * Returns the number of the partition to which this client sends an actor's calls. A caller that serves only a few
+   * partitions sends larger batches. Sends no message once the client has opened the class's group.
+   *
+   * Rejects with InvalidArgument for an invalid key, with UnknownGroup, or with Overloaded if the group cannot be
+   * looked up.
+   */
+  partitionOf(actorClass: ActorClass, key: string): Promise<number>
+  /**
    * Resumes a command that failed with an unknown outcome, and returns its result. Unlike a new call, a retry
    * keeps the command's identity, so replicas that have recorded the command do not apply it again. The
    * method itself may run again, depending on the mode:
@@ -176,6 +185,7 @@ export interface GroupBackend {
     target: { readonly type: string; readonly key: string; readonly partition?: Partition },
     mode: ReplicationMode,
   ): SendRequest
+  partitionOf(actor: { readonly type: string; readonly key: string }): Partition
   /** Undefined if the backend has no replicas. */
   readonly contracts?: Pick<ReplicaContractPoller, "supportOf" | "askAgain" | "quorumWithoutClass">
   /**
@@ -224,8 +234,7 @@ export function createClient(backend: ClientBackend): Client {
       key: string,
       { reads, r, idempotencyKey }: ActorOptions = {},
     ): ActorClient<Instance> {
-      const definition = defineActor(actorClass)
-      const mode = replicationModeOf(actorClass)
+      const [definition, mode] = [defineActor(actorClass), replicationModeOf(actorClass)]
       const call = senderOf(backend, { definition, mode, key, reads })
       if (mode.lacks?.converged !== undefined) unobservable = actorClass
       if (r !== undefined) checkReadQuorum(r, reads, actorClass, mode)
@@ -245,6 +254,7 @@ export function createClient(backend: ClientBackend): Client {
     run: (id) => runs.handleOf(id, classlessRunSenderOf(backend)),
     events: (actorClass, options) => subscribe({ backend, closed: closing.signal }, actorClass, options),
     keys: (actorClass) => ({ [Symbol.asyncIterator]: () => keysOf(backend, actorClass, closing.signal) }),
+    partitionOf: (actorClass, key) => lookUpPartition(backend, defineActor(actorClass), key),
     async retry(error) {
       if (isClosed) throw error
       const callee = failedCalleeOf(error)
@@ -294,7 +304,7 @@ function classlessRunSenderOf(backend: ClientBackend): SendToRun {
       if (!(cause instanceof UnknownGroup)) throw cause
     })
     if (group === undefined) return null
-    const votes = group.contracts?.quorumWithoutClass(type) ?? 1
+    const votes = group.contracts?.quorumWithoutClass(type, group.partitionOf(address)) ?? 1
     const mode = stateMachine({ faults: votes - 1, faultModel: "byzantine" })
     const kind = group.agreedMode(mode)?.kind ?? group.group.createdFor?.mode ?? mode.kind
     if (executorsOf(kind) !== "all") return null // runs need the order of a log
@@ -318,6 +328,16 @@ function standInFor({ type: name, group }: RunAddress): ActorDefinition {
 async function groupOf(backend: ClientBackend, definition: ActorDefinition): Promise<GroupBackend> {
   const group = backend.groupOf(definition) ?? (await backend.withGroupOf(definition, async (found) => found))
   return group as GroupBackend // the callback's result
+}
+
+async function lookUpPartition(
+  backend: ClientBackend,
+  definition: ActorDefinition,
+  key: string,
+): Promise<Partition> {
+  const { type } = definition
+  checkActorKey(type, key)
+  return (await groupOf(backend, definition)).partitionOf({ type, key })
 }
 
 async function* keysOf(

@@ -1,6 +1,13 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { ClientId, type GroupName, type Partition, type ReplicaId, type Roster } from "@lockstep/core"
-import { type RequestSender, type Connection, type GroupDescriptor, openRequestSender } from "@lockstep/nats"
+import { ClientId, type GroupName, Partition, type ReplicaId, type Roster, invariant } from "@lockstep/core"
+import {
+  type RequestSender,
+  type Connection,
+  type GroupDescriptor,
+  openRequestSender,
+  readRosterFromStreamMetadata,
+  rosterSizeOf,
+} from "@lockstep/nats"
 import {
   type HostedClassesContract,
   decodeContract,
@@ -30,9 +37,13 @@ const REFRESH_MS = 2000
 /**
  * Fetches each replica's contract (a description of the classes and replication mode that it hosts) for one
  * client. Refreshes the contracts for as long as the client makes calls.
+ *
+ * Each roster may have f liars, so the statements of different rosters are never counted together. The client asks
+ * only the voters of the partitions that it uses.
  */
 export class ReplicaContractPoller {
   readonly stated: ReplicaContracts
+  readonly #connection: Connection
   readonly #group: GroupName
   readonly #request: Buffer
   readonly #asker: RequestSender
@@ -41,6 +52,10 @@ export class ReplicaContractPoller {
   readonly #settled = Promise.withResolvers<void>()
   /** The latest known roster of each partition. */
   readonly #rosters: Array<Roster>
+  /** The partitions whose voters are asked. */
+  readonly #partitions: Set<Partition>
+  /** A random partition, which speaks for the group until the client uses one. */
+  #sample: Partition | undefined
   /**
    * Every replica that this client has asked which classes it hosts. Each request is tagged with the
    * replica's index in this array, so that a "no responders" error can be traced to the replica.
@@ -65,8 +80,11 @@ export class ReplicaContractPoller {
   #isSettled = false
 
   constructor(connection: Connection, group: GroupDescriptor, client: ClientId, onChange: () => void) {
-    this.stated = new ReplicaContracts(group.replicas.length)
-    this.#foundersCount = group.replicas.length
+    this.#foundersCount = rosterSizeOf(group)
+    this.stated = new ReplicaContracts(this.#foundersCount)
+    this.#sample = Partition(Math.floor(Math.random() * group.partitions))
+    this.#partitions = new Set([this.#sample])
+    this.#connection = connection
     this.#group = group.group
     this.#rosters = [...group.rosters]
     this.#request = Buffer.from(client)
@@ -85,7 +103,9 @@ export class ReplicaContractPoller {
         const replica = this.#requestedReplicas.find((name) => name === voteSenderOf(subject))
         if (replica === undefined) return
         this.received(replica)
+        const { revision } = this.stated
         this.stated.state(replica, bytes)
+        if (this.stated.revision === revision) return
         const classes = decodeContract(bytes)?.classes ?? []
         this.#classes.set(replica, new Map(classes.map(({ name, mode }) => [name, mode.quorum])))
         this.#changed()
@@ -95,7 +115,7 @@ export class ReplicaContractPoller {
   }
 
   /**
-   * Asks every voting replica for its contract (the classes and mode that it hosts). Resolves when enough
+   * Asks the voters of one partition for their contracts. Resolves when enough
    * replicas have replied, or after `SETTLE_MS`, because calls can proceed without the contracts.
    */
   async start(): Promise<void> {
@@ -112,37 +132,46 @@ export class ReplicaContractPoller {
    */
   agreedMode(own: ReplicationMode): AgreedReplicationMode {
     if (!this.#agreed.has(own.clientKey))
-      this.#agreed.set(own.clientKey, this.stated.agreedMode(own, this.#voters))
+      this.#agreed.set(
+        own.clientKey,
+        this.#voterLists.map((voters) => this.stated.agreedMode(own, voters)).find(Boolean),
+      )
     return this.#agreed.get(own.clientKey)
   }
 
-  /** Whether a majority of the voters list the class, not counting voters that are known to be down. */
+  /** Whether a majority of some roster's voters list the class, not counting voters that are known to be down. */
   lists(type: string): boolean {
-    const present = this.#voters.filter((voter) => this.#classes.has(voter) || !this.#absent.has(voter))
-    return 2 * present.filter((voter) => this.#classes.get(voter)?.has(type)).length > present.length
+    return this.#voterLists.some((voters) => {
+      const present = voters.filter((voter) => this.#classes.has(voter) || !this.#absent.has(voter))
+      return 2 * present.filter((voter) => this.#classes.get(voter)?.has(type)).length > present.length
+    })
   }
 
   /** See `ReplicaContracts.otherGroupOf`. */
   otherGroupOf(type: string): string | undefined {
-    return this.stated.otherGroupOf(type, this.#voters)
+    return this.#voterLists.map((voters) => this.stated.otherGroupOf(type, voters)).find(Boolean)
   }
 
   /** Returns the number of equal votes that a caller without the class needs: see {@link provenQuorumOf}. */
-  quorumWithoutClass(type: string): number {
-    const stated = this.#voters.map((voter) => this.#classes.get(voter)?.get(type))
+  quorumWithoutClass(type: string, partition: Partition): number {
+    const stated = this.use(partition).voters.map((voter) => this.#classes.get(voter)?.get(type))
     return provenQuorumOf(stated, this.#foundersCount)
   }
 
-  /** Returns what is known about the voters' support for a feature. */
+  /** Returns what is known about the support for a feature among a partition's voters. */
   supportOf(
     feature: Parameters<ReplicaContracts["supportOf"]>[0],
+    partition: Partition,
   ): ReturnType<ReplicaContracts["supportOf"]> {
-    return this.stated.supportOf(feature, this.#voters)
+    return this.stated.supportOf(feature, this.use(partition).voters)
   }
 
-  /** Asks every voter for its contract now, and gives them time to reply. */
-  async askAgain(): Promise<void> {
+  /** Asks for the contracts and a partition's roster now, and gives the answers time to arrive. */
+  async askAgain(partition: Partition): Promise<void> {
     this.#requestAll()
+    readRosterFromStreamMetadata(this.#connection, { group: this.#group, partition })
+      .then((roster) => this.follow(partition, roster))
+      .catch(() => undefined) // the known roster stays in use
     await sleep(SETTLE_MS)
   }
 
@@ -151,7 +180,13 @@ export class ReplicaContractPoller {
    * interval has elapsed.
    */
   refresh(nowMs: number): void {
-    if (nowMs >= this.#requestedMs + (this.#isSettled ? REFRESH_MS : SETTLE_MS)) this.#requestAll()
+    if (nowMs < this.#requestedMs + (this.#isSettled ? REFRESH_MS : SETTLE_MS)) return
+    if (this.#sample !== undefined && this.#partitions.size > 1) {
+      this.#partitions.delete(this.#sample)
+      this.#sample = undefined
+      this.#changed()
+    }
+    this.#requestAll()
   }
 
   /**
@@ -176,10 +211,24 @@ export class ReplicaContractPoller {
     this.#changed()
   }
 
+  /** Includes a partition's voters in the requests from now on. Returns its latest known roster. */
+  use(partition: Partition): Roster {
+    const roster = this.#rosters[partition]
+    invariant(roster !== undefined, "a client uses only partitions whose logs it has read")
+    if (partition === this.#sample) this.#sample = undefined
+    if (this.#partitions.has(partition)) return roster
+    const asked = new Set(this.#voterLists.flat())
+    this.#partitions.add(partition)
+    for (const voter of roster.voters) if (!asked.has(voter)) this.#requestFrom(voter)
+    this.#changed()
+    return roster
+  }
+
   follow(partition: Partition, roster: Roster): void {
     if (roster.epoch <= (this.#rosters[partition]?.epoch ?? 0)) return
     this.#rosters[partition] = roster
-    this.#requestAll()
+    if (!this.#partitions.has(partition)) return
+    for (const voter of roster.voters) this.#requestFrom(voter)
     this.#changed()
   }
 
@@ -187,13 +236,13 @@ export class ReplicaContractPoller {
     for (const stop of this.#stops) stop()
   }
 
-  get #voters(): ReadonlyArray<ReplicaId> {
-    return [...new Set(this.#rosters.flatMap(({ voters }) => voters))]
+  get #voterLists(): ReadonlyArray<ReadonlyArray<ReplicaId>> {
+    return Array.from(this.#partitions, (partition) => this.#rosters[partition]?.voters ?? [])
   }
 
   #requestAll(): void {
     this.#requestedMs = performance.now()
-    for (const replica of this.#voters) this.#requestFrom(replica)
+    for (const replica of new Set(this.#voterLists.flat())) this.#requestFrom(replica)
   }
 
   #requestFrom(replica: ReplicaId): void {
@@ -210,7 +259,7 @@ export class ReplicaContractPoller {
 
   #changed(): void {
     this.#agreed.clear()
-    this.#isSettled = this.stated.isSettled(this.#voters)
+    this.#isSettled = this.#voterLists.every((voters) => this.stated.isSettled(voters))
     if (this.#isSettled) this.#settled.resolve()
     this.#onChange()
   }

@@ -1,12 +1,14 @@
 import { randomBytes } from "node:crypto"
 import {
   ClientId,
-  initialRoster,
   OPERATOR_CALLER,
   type Partition,
-  partitionOf,
   type ReplicaId,
   CLIENT_CAPABILITY_MARKS,
+  clientClosedError,
+  InvalidArgument,
+  Overloaded,
+  partitioningInRefusal,
 } from "@lockstep/core"
 import {
   checkSigningKey,
@@ -14,14 +16,23 @@ import {
   type GroupDescriptor,
   logIdentityOf,
   messageSignerForLog,
+  readStreamState,
+  streamName,
 } from "@lockstep/nats"
-import type { ClientCounts, ClientLimits, Dissent, ReplicationMode } from "@lockstep/replication"
+import {
+  type ClientCounts,
+  type ClientLimits,
+  type Dissent,
+  type ReplicationMode,
+  PartitionMap,
+} from "@lockstep/replication"
 import { NatsEventSource } from "./nats-event-source.ts"
 import type { GroupBackend } from "./client.ts"
 import { type AgreedReplicationMode, ReplicaContractPoller } from "./contract-watch.ts"
 import { sumClientCounts } from "../telemetry/metrics/client-counts.ts"
 import { PartitionClient } from "./partition-client.ts"
 import { encodeSession, type InheritedSession, type SessionToken } from "./session.ts"
+import { type CallRequest, describeCallee } from "./pending-call.ts"
 
 /** The options of `connect()` that apply to each group. */
 export interface GroupClientOptions {
@@ -44,6 +55,12 @@ export class GroupClient implements GroupBackend {
   readonly #all = new Map<string, PartitionClient>()
   /** This group's part of the session token that was passed to `connect()`. */
   readonly #initialSession: SessionToken
+  readonly #map: PartitionMap
+  /** The id of each known partition's log. */
+  readonly #logIds: Array<string>
+  /** The running lookups after `Moved`, by partition and detail. The refused calls share them. */
+  readonly #lookups = new Map<string, Promise<void>>()
+  #isClosed = false
   #events: NatsEventSource | undefined
 
   constructor(connection: Connection, group: GroupDescriptor, options: GroupClientOptions) {
@@ -51,6 +68,8 @@ export class GroupClient implements GroupBackend {
     checkSigningKey(connection.key, group, isOperator ? "operator" : "caller")
     this.#connection = connection
     this.group = group
+    this.#map = new PartitionMap(group)
+    this.#logIds = [...group.logIds]
     const caller =
       group.authority === undefined || isOperator
         ? options.callerName
@@ -81,11 +100,23 @@ export class GroupClient implements GroupBackend {
 
   callTo(...[target, mode]: Parameters<GroupBackend["callTo"]>): ReturnType<GroupBackend["callTo"]> {
     let caller: PartitionClient | undefined
-    return (...request) =>
-      (caller ??= this.partitionClientOf(
-        mode,
-        target.partition ?? partitionOf(target, this.group.partitions),
-      )).invoke(...request)
+    let revision = 0
+    return (...request) => {
+      if (caller === undefined || revision !== this.#map.revision) {
+        revision = this.#map.revision
+        caller = this.partitionClientOf(mode, target.partition ?? this.partitionOf(target))
+      }
+      return caller.invoke(...request)
+    }
+  }
+
+  /** Increases whenever an actor's partition may have changed. */
+  get routesRevision(): number {
+    return this.#map.revision
+  }
+
+  partitionOf(actor: { readonly type: string; readonly key: string }): Partition {
+    return this.#map.partitionOf(actor)
   }
 
   get events(): NatsEventSource {
@@ -130,22 +161,23 @@ export class GroupClient implements GroupBackend {
     const id = `${partition}/${mode.clientKey}`
     const known = this.#all.get(id)
     if (known !== undefined) return known
-    const { group, rosters, replicas, logIds } = this.group
+    const [{ group }, logIds] = [this.group, this.#logIds]
     const session = this.#initialSession.get(partition)
     const { onDissent = () => undefined, baggage = [], traceKeys = false, limits } = this.#options
     const created = new PartitionClient({
       mode,
       connection: this.#connection,
       contracts: this.contracts,
-      signer: messageSignerForLog(this.#connection.key, logIdentityOf(this.group, partition)),
+      signer: messageSignerForLog(this.#connection.key, logIdentityOf({ ...this.group, logIds }, partition)),
       onDissent,
+      resubmit: (request, detail) => this.#resubmit(request, { mode, partition, detail }),
       baggage,
       traceKeys,
       compactTraces: this.#options.compactTraces === true,
       options: {
         group,
         partition,
-        roster: rosters[partition] ?? initialRoster(replicas),
+        roster: this.contracts.use(partition),
         logId: logIds[partition] ?? "",
         // The underscore signals to replicas that this client understands outcome format 2. See
         // `readsFormat2`.
@@ -160,8 +192,60 @@ export class GroupClient implements GroupBackend {
   }
 
   close(): void {
+    this.#isClosed = true
     this.contracts.close()
     for (const partitionClient of this.#all.values()) partitionClient.close()
+  }
+
+  /**
+   * Only a decided `Moved` proves that a partition has not executed a call. A call with an unknown outcome never comes
+   * here: its retry goes to the same partition, whose session table knows it.
+   */
+  async #resubmit(
+    [callee, args, reads, r]: CallRequest,
+    {
+      mode,
+      partition,
+      detail,
+    }: { readonly mode: ReplicationMode; readonly partition: Partition; readonly detail: string },
+  ): Promise<unknown> {
+    const id = `${partition} ${detail}`
+    if (!this.#lookups.has(id))
+      this.#lookups.set(
+        id,
+        this.#follow(partition, detail).finally(() => this.#lookups.delete(id)),
+      )
+    await this.#lookups.get(id)
+    if (this.#isClosed) throw clientClosedError()
+    const owner = this.partitionOf({ type: callee.definition.type, key: callee.key })
+    if (owner === partition)
+      throw new InvalidArgument(
+        describeCallee(callee),
+        `partition ${partition} of group ${this.group.group} does not own the actor, and names no other; connect again`,
+      )
+    // The call's session token has been compared only with the first partition.
+    const consistency = mode.traits.reads.includes("linearizable") ? reads && "linearizable" : reads
+    return this.partitionClientOf(mode, owner).invoke(callee, args, consistency, r)
+  }
+
+  /** Reads the logs of the partitions that have taken actors from `parent`, and then routes calls to them. */
+  async #follow(parent: Partition, detail: string): Promise<void> {
+    const [{ group }, stated] = [this.group, partitioningInRefusal(detail)]
+    if (stated === undefined) return
+    const read = async (child: Partition): Promise<void> => {
+      const log = await readStreamState(this.#connection, streamName(group, child)).catch(
+        (cause: unknown) => {
+          throw new Overloaded(
+            `Actors have moved to partition ${child} of group ${group}, whose log could not be read (${String(cause)})`,
+            "The call was not executed; retry when the NATS servers are available",
+          )
+        },
+      )
+      this.#logIds[child] = log.logId
+      this.contracts.follow(child, log.roster)
+    }
+    await Promise.all(this.#map.childrenOf(parent, stated).map(read))
+    this.#map.follow(parent, stated)
   }
 }
 

@@ -31,9 +31,10 @@ export async function* listKeys(
   const { type } = definition
   const callee = { definition, member: KEYS_METHOD, key: KEYS_CALL_KEY }
   const reads = mode.traits.executes === "all" ? undefined : defaultReadConsistencyOf(mode)
-  await whileOverloaded(() => checkReplicasList(backend, type, mode), closed)
   for (let index = 0; index < backend.group.partitions; index++) {
-    const send = backend.callTo({ type, key: KEYS_CALL_KEY, partition: Partition(index) }, mode)
+    const target = { type, key: KEYS_CALL_KEY, partition: Partition(index) }
+    await whileOverloaded(() => checkReplicasList(backend, target, mode), closed)
+    const send = backend.callTo(target, mode)
     for (let cursor: string | null = ""; cursor !== null;) {
       const args = sliceOf(encode([cursor]))
       const page = (await whileOverloaded(() => send(callee, args, reads), closed)) as KeyPage // the query's result
@@ -50,14 +51,14 @@ export async function* listKeys(
  */
 export async function checkReplicasList(
   backend: ListedGroup,
-  type: string,
+  { type, partition }: { readonly type: string; readonly partition: Partition },
   mode: ReplicationMode,
 ): Promise<void> {
   const { contracts, group } = backend
   if (contracts === undefined) return
   const needed = mode.traits.decides === "votes" ? mode.quorum : 1
   const findObstacle = (): Error | undefined => {
-    const { voters, lacking, absent } = contracts.supportOf("keys")
+    const { voters, lacking, absent } = contracts.supportOf("keys", partition)
     const others = [...lacking, ...absent]
     if (lacking.length >= needed)
       return new InvalidArgument(
@@ -72,7 +73,7 @@ export async function checkReplicasList(
     )
   }
   if (findObstacle() === undefined) return
-  await contracts.askAgain() // they may have been started or upgraded since
+  await contracts.askAgain(partition) // they may have been started, upgraded or replaced since
   const obstacle = findObstacle()
   if (obstacle !== undefined) throw obstacle
 }

@@ -1,4 +1,11 @@
-import { type ClientId, Forbidden, Partition, type ReplicaId, type Roster } from "@lockstep/core"
+import {
+  type ClientId,
+  Forbidden,
+  Partition,
+  type ReplicaId,
+  type Roster,
+  type Partitioning,
+} from "@lockstep/core"
 import {
   type Connection,
   type GroupDescriptor,
@@ -66,6 +73,10 @@ export class NatsEventSource implements EventSource {
     })
   }
 
+  get partitioning(): Partitioning {
+    return this.#group
+  }
+
   get logIds(): ReadonlyArray<string> {
     return this.#group.logIds
   }
@@ -101,6 +112,7 @@ export class NatsEventSource implements EventSource {
       return void this.#refreshRoster(partition)
     }
     const { replica, bytes } = output
+    this.#contracts.use(partition)
     const subject = eventPollSubject(this.#group.group, partition, replica)
     this.#connection.publish(subject, log?.signer?.signRequest(replica, bytes) ?? bytes)
   }

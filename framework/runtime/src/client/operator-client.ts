@@ -1,5 +1,5 @@
 import { type ActorDefinition, defineActor, STATE_METHOD } from "@lockstep/actor"
-import { OPERATOR_CALLER, Partition, partitionOf, type ReplicaId, sliceOf } from "@lockstep/core"
+import { OPERATOR_CALLER, Partition, type ReplicaId, sliceOf } from "@lockstep/core"
 import type { Connection, GroupDescriptor } from "@lockstep/nats"
 import { DEFAULT_CLIENT_LIMITS, type ReplicationMode } from "@lockstep/replication"
 import { replicationModeOf } from "../classes/hosting.ts"
@@ -50,7 +50,7 @@ export class OperatorClient implements Disposable {
   /** `call` is an encoded `OperatorCall`. Rejects with the errors of a command. */
   send(key: string, call: Uint8Array): Promise<unknown> {
     const definition = this.#definition
-    const sender = this.#senderOf(partitionOf({ type: definition.type, key }, this.#client.group.partitions))
+    const sender = this.#senderOf(this.#client.partitionOf({ type: definition.type, key }))
     return sender.invoke(
       { definition, member: STATE_METHOD, key },
       sliceOf(call),

@@ -55,6 +55,9 @@ const COMPARE_MS = 50
 /** The least time between two requests of `compare()`. */
 const COMPARE_GAP_MS = 2
 
+/** Sends a call to another partition, after this one has refused it with `Moved` and that detail. */
+type Resubmit = (request: CallRequest, detail: string) => Promise<unknown>
+
 /**
  * Sends one client's calls to one partition, for all actor classes that share a replication mode. Performs
  * the network and timer I/O for that mode's client protocol, which does no I/O itself.
@@ -73,6 +76,7 @@ export class PartitionClient {
   /** Signs outgoing messages. Undefined if the group does not require signed messages. */
   readonly #signer: MessageSigner | undefined
   readonly #onDissent: (dissent: Dissent) => void
+  readonly #resubmit: Resubmit
   /**
    * Appends this client's commands to the log. Opened on first use, because not every replication mode sends
    * commands through the log.
@@ -104,6 +108,7 @@ export class PartitionClient {
     readonly contracts: ReplicaContractPoller
     readonly signer: MessageSigner | undefined
     readonly onDissent: (dissent: Dissent) => void
+    readonly resubmit: Resubmit
     readonly baggage: ReadonlyArray<string>
     readonly traceKeys: boolean
     readonly compactTraces: boolean
@@ -135,6 +140,7 @@ export class PartitionClient {
     this.#contracts = partitionClient.contracts
     this.#signer = partitionClient.signer
     this.#onDissent = partitionClient.onDissent
+    this.#resubmit = partitionClient.resubmit
     this.#dissents = new DissentNotifier(this.#connection, this.#options, this.#signer)
     this.#protocol = partitionClient.mode.client<PendingCall>(partitionClient.options)
     this.#stops = [
@@ -305,6 +311,10 @@ export class PartitionClient {
     for (let index = 0; index < outcomes.length; index++) {
       const [waiting, outcome] = [settled.calls[index], outcomes[index]]
       if (waiting === undefined || outcome === undefined) continue
+      if (outcome._tag === "Refused" && outcome.reason === "Moved") {
+        waiting.resolve(this.#resubmit(waiting.request, outcome.detail))
+        continue
+      }
       const { callee, sinceMs } = waiting
       if (metrics !== undefined && sinceMs !== undefined)
         metrics.settled(callee, { outcome, decision, sinceMs, nowMs })

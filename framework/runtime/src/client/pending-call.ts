@@ -151,6 +151,7 @@ function refusalErrorOf(
   switch (reason) {
     case "Postponed": // never reaches the caller: the protocols resend it
     case "Throttled": // never reaches the caller: the protocols fail the call with Overloaded
+    case "Moved": // never reaches the caller: the client sends the call to the actor's partition
     case "UnknownActor":
     case "UnknownMethod":
     case "InvalidArgument":

@@ -19,6 +19,7 @@ import {
   ReplicaId,
   type ByteSlice,
   type ModeTraits,
+  Partition,
 } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
 import type { ClientCounts, ReplicationMode } from "@lockstep/replication"
@@ -237,7 +238,11 @@ function backendOf(
 ): Omit<ClientBackend, "close"> {
   const backendFor = ({ type }: ActorDefinition): GroupBackend => {
     const mode = definitions.get(type)?.mode
-    return { ...hosted, agreedMode: () => mode && { kind: mode.kind, reads: mode.traits.reads } }
+    return {
+      ...hosted,
+      partitionOf: () => Partition(0),
+      agreedMode: () => mode && { kind: mode.kind, reads: mode.traits.reads },
+    }
   }
   return {
     group: hosted.group,

@@ -1,17 +1,32 @@
 import type { ReplicaId } from "@lockstep/core"
-import type { GroupDescriptor } from "@lockstep/nats"
+import { type GroupDescriptor, rosterSizeOf } from "@lockstep/nats"
 import { type ClassLocation, decodeContract, executorsOf } from "@lockstep/replication"
 import { groupEqual, mapAnswers } from "../control/agree.ts"
 import type { ClassDescription } from "../description/description.ts"
 
-/** The facts about a group that decide how many replicas must agree. They come from the log's metadata. */
-export type Electorate = Pick<GroupDescriptor, "replicas" | "rosters" | "createdFor">
+/** The voters of one partition, and how many must agree. Each roster may have f liars, so a pool is no electorate. */
+export interface Electorate {
+  readonly voters: ReadonlyArray<ReplicaId>
+  readonly needed: number
+}
+
+/** Returns the electorate of each partition. `group` must come from the log's metadata. */
+export function electoratesOf(
+  group: Pick<GroupDescriptor, "replicas" | "rosters" | "createdFor" | "placement">,
+): ReadonlyArray<Electorate> {
+  const kind = group.createdFor?.mode
+  const mayLie = kind === undefined || executorsOf(kind) === "all"
+  return group.rosters.map(({ voters }) => ({
+    voters,
+    needed: mayLie ? Math.min(voters.length, Math.ceil(Math.max(rosterSizeOf(group), voters.length) / 2)) : 1,
+  }))
+}
 
 /**
  * Derives a group's classes from its replicas' descriptions, in a way that is safe even if some replicas lie.
  *
  * A reader has no class that declares a fault model. In a state machine it therefore needs as many equal
- * descriptions as the largest quorum (f+1) that a group of this size can have. One of them is then from a correct
+ * descriptions as the largest quorum (f+1) that a roster of this size can have. One of them is then from a correct
  * replica. The other modes tolerate no lies, so the most common description counts.
  *
  * Each class is decided alone, and stays as it is until enough replicas agree on a change. A rolling upgrade
@@ -51,16 +66,14 @@ export class DescriptionAgreement {
   }
 
   /** Whether a majority of the voters have sent equal descriptions, so that the others cannot change the result. */
-  isSettled(group: Electorate, replied: ReadonlySet<ReplicaId>): boolean {
-    const voters = votersOf(group)
+  isSettled({ voters, needed }: Electorate, replied: ReadonlySet<ReplicaId>): boolean {
     const stated = this.#statedBy(voters.filter((voter) => replied.has(voter)))
     const [most] = tally(mapAnswers(stated, (classes) => [...classes.values()].join()))
-    return (most?.count ?? 0) >= Math.max(neededIn(group), Math.floor(voters.length / 2) + 1)
+    return (most?.count ?? 0) >= Math.max(needed, Math.floor(voters.length / 2) + 1)
   }
 
   /** Updates the agreed classes. Returns why there are none, or undefined. */
-  decide(group: Electorate): string | undefined {
-    const [voters, needed] = [votersOf(group), neededIn(group)]
+  decide({ voters, needed }: Electorate): string | undefined {
     const stated = this.#statedBy(voters)
     const isComplete = voters.every((voter) => this.#stated.has(voter) || this.#absent.has(voter))
     for (const name of new Set([
@@ -91,10 +104,10 @@ export class DescriptionAgreement {
   }
 
   /** Returns the other group in which enough voters locate a class. */
-  otherGroupOf(type: string, group: Electorate): string | undefined {
-    const voters = new Map(votersOf(group).map((voter) => [voter, this.#elsewhere.get(voter)]))
-    const groups = mapAnswers(voters, (classes) => classes?.find(({ name }) => name === type)?.group)
-    return tally(groups).find(({ count }) => count >= neededIn(group))?.text
+  otherGroupOf(type: string, { voters, needed }: Electorate): string | undefined {
+    const stated = new Map(voters.map((voter) => [voter, this.#elsewhere.get(voter)]))
+    const groups = mapAnswers(stated, (classes) => classes?.find(({ name }) => name === type)?.group)
+    return tally(groups).find(({ count }) => count >= needed)?.text
   }
 
   /** Keeps the order of `voters`, which breaks ties. */
@@ -104,19 +117,12 @@ export class DescriptionAgreement {
 }
 
 /** Returns the replicas that vote in any partition. */
-export function votersOf({ rosters }: Pick<Electorate, "rosters">): ReadonlyArray<ReplicaId> {
+export function votersOf({ rosters }: Pick<GroupDescriptor, "rosters">): ReadonlyArray<ReplicaId> {
   return [...new Set(rosters.flatMap(({ voters }) => voters))]
 }
 
 /** The statement of a replica that does not host a class. */
 const NO_CLASS = ""
-
-function neededIn(group: Electorate): number {
-  const [voters, kind] = [votersOf(group).length, group.createdFor?.mode]
-  return kind === undefined || executorsOf(kind) === "all"
-    ? Math.min(voters, Math.ceil(Math.max(group.replicas.length, voters) / 2))
-    : 1
-}
 
 /** Returns the most common text, if it has enough support. In a tie, the current one wins, and then a class. */
 function winnerOf(

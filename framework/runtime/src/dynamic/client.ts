@@ -1,4 +1,4 @@
-import type { RunHandle } from "@lockstep/actor"
+import { type RunHandle, checkActorKey } from "@lockstep/actor"
 import {
   clientClosedError,
   type Diverged,
@@ -86,6 +86,8 @@ export interface DynamicClient extends AsyncDisposable {
   sessionAfter(error: LockstepError): string | undefined
   /** Returns one page of the keys of a class's actors. The keys are unsorted. Rejects like `Client.keys`. */
   keys(type: string, options?: KeyPageOptions): Promise<KeyPage>
+  /** Returns the number of an actor's partition, like `Client.partitionOf`. Also rejects like `classOf`. */
+  partitionOf(type: string, key: string): Promise<number>
   /**
    * Subscribes to a class's events, like `Client.events`. Rejects with InvalidArgument if the class has no
    * events, and with the errors of `classOf`.
@@ -256,6 +258,12 @@ class ProjectClient implements DynamicClient {
   async keys(type: string, options: KeyPageOptions = {}): Promise<KeyPage> {
     const remote = this.#remoteOf(this.#classes.get(type) ?? (await this.#find(type)))
     return readKeyPage(remote.client, remote, options)
+  }
+
+  async partitionOf(type: string, key: string): Promise<number> {
+    checkActorKey(type, key)
+    const { client } = this.#remoteOf(this.#classes.get(type) ?? (await this.#find(type)))
+    return client.partitionOf({ type, key })
   }
 
   async events(type: string, options?: EventOptions): Promise<EventSubscription> {

@@ -1,4 +1,4 @@
-import { ReplicaId } from "@lockstep/core"
+import { ReplicaId, invariant } from "@lockstep/core"
 import { type Connection, type GroupDescriptor, openRequestSender, type RequestSender } from "@lockstep/nats"
 import { Inquiry } from "../control/ask.ts"
 import {
@@ -10,7 +10,7 @@ import {
 } from "../control/questions.ts"
 import { until } from "../control/until.ts"
 import { replicaContractRequestSubject } from "../transport/subjects.ts"
-import { DescriptionAgreement, votersOf } from "./agreement.ts"
+import { DescriptionAgreement, votersOf, type Electorate, electoratesOf } from "./agreement.ts"
 import { writeQuorumOf } from "../description/declaration.ts"
 import type { ClassDescription } from "../description/description.ts"
 
@@ -22,7 +22,7 @@ const RUNNING_MS = 3000
 
 /**
  * Asks one group's replicas for their descriptions. A replica of an earlier version of Lockstep gives its
- * contract instead.
+ * contract instead. The voters of one partition speak for the group, for as long as they agree.
  */
 export class GroupWatch {
   /** The group's configuration, as last read from the log. */
@@ -40,12 +40,17 @@ export class GroupWatch {
   readonly #contracts: RequestSender
   /** The replicas that have replied to the latest request or have turned out to be absent. */
   readonly #replied = new Set<ReplicaId>()
+  /** The partition whose voters are asked. The first is random, which spreads the readers over the pool. */
+  #partition: number
+  /** The voters that made the last decision. */
+  #deciders = ""
   #isFirst = true
   #isChanged = true
 
   constructor(connection: Connection, group: GroupDescriptor) {
     this.#isOperator = isOperator(connection)
     this.group = group
+    this.#partition = Math.floor(Math.random() * group.partitions)
     this.#contracts = openRequestSender(connection, (token) => this.#markAbsent(this.#asked[token]))
     const question = this.#isOperator ? OPERATOR_DESCRIPTION : DESCRIPTION
     this.#inquiry = new Inquiry(
@@ -68,30 +73,33 @@ export class GroupWatch {
     return this.#agreement.classes
   }
 
-  /** Whether enough replicas for a command of some class have replied lately. */
+  /** Whether enough of one partition's voters for a command of some class have replied lately. */
   get isServing(): boolean {
-    const sinceMs = performance.now() - RUNNING_MS
-    const running = votersOf(this.group).filter((voter) => (this.#repliedMs.get(voter) ?? sinceMs) > sinceMs)
-    return this.classes.some(({ mode }) => running.length >= writeQuorumOf(mode))
+    const running = Math.max(...this.group.rosters.map((roster) => this.#countRunning(roster)))
+    return this.classes.some(({ mode }) => running >= writeQuorumOf(mode))
   }
 
   otherGroupOf(type: string): string | undefined {
-    return this.#agreement.otherGroupOf(type, this.group)
+    return this.#agreement.otherGroupOf(type, this.#electorate)
   }
 
-  /** Asks every voter, and decides once enough have replied. Await one call before the next. */
+  /** Asks the voters, and decides once enough have replied. Await one call before the next. */
   async refresh(): Promise<void> {
-    const voters = votersOf(this.group)
     const isFirst = this.#isFirst
     this.#isFirst = false
     this.#replied.clear()
-    this.#request(voters)
-    const isSettled = (): boolean =>
-      voters.every((voter) => this.#replied.has(voter)) ||
-      this.#agreement.isSettled(this.group, this.#replied)
-    await until(isSettled, { timeoutMs: REPLY_WAIT_MS })
+    const [electorate, all] = [this.#electorate, electoratesOf(this.group)]
+    this.#request(electorate.voters)
+    await this.#awaitReplies([electorate], REPLY_WAIT_MS)
+    const others = this.#isSettled(electorate)
+      ? []
+      : votersOf(this.group).filter((voter) => !electorate.voters.includes(voter))
+    if (others.length > 0) {
+      this.#request(others)
+      await this.#awaitReplies(all, REPLY_WAIT_MS)
+    }
     if (isFirst && this.#decide() !== undefined)
-      await until(isSettled, { timeoutMs: FIRST_REPLY_WAIT_MS - REPLY_WAIT_MS })
+      await this.#awaitReplies(all, FIRST_REPLY_WAIT_MS - REPLY_WAIT_MS)
     this.#decide()
   }
 
@@ -100,8 +108,41 @@ export class GroupWatch {
     this.#contracts.close()
   }
 
+  get #electorate(): Electorate {
+    const electorate = electoratesOf(this.group)[this.#partition]
+    invariant(electorate !== undefined, "a watched group keeps its partitions")
+    return electorate
+  }
+
+  #isSettled(electorate: Electorate): boolean {
+    return this.#agreement.isSettled(electorate, this.#replied)
+  }
+
+  #countRunning({ voters }: Pick<Electorate, "voters">): number {
+    const sinceMs = performance.now() - RUNNING_MS
+    return voters.filter((voter) => (this.#repliedMs.get(voter) ?? sinceMs) > sinceMs).length
+  }
+
+  async #awaitReplies(asked: ReadonlyArray<Electorate>, timeoutMs: number): Promise<void> {
+    const isComplete = ({ voters }: Electorate): boolean => voters.every((voter) => this.#replied.has(voter))
+    await until(() => asked.every(isComplete) || asked.some((one) => this.#isSettled(one)), { timeoutMs })
+  }
+
+  /** Turns to a partition whose voters agree, or else to one with more running voters. */
+  #choosePartition(): void {
+    const ranks = electoratesOf(this.group).map((one) =>
+      this.#isSettled(one) ? Infinity : this.#countRunning(one),
+    )
+    const best = Math.max(...ranks)
+    if (ranks[this.#partition] !== best) this.#partition = ranks.indexOf(best)
+  }
+
   #decide(): string | undefined {
-    if (this.#isChanged || this.problem !== undefined) this.problem = this.#agreement.decide(this.group)
+    if (!this.#isSettled(this.#electorate)) this.#choosePartition()
+    const electorate = this.#electorate
+    if (this.#isChanged || this.problem !== undefined || this.#deciders !== electorate.voters.join())
+      this.problem = this.#agreement.decide(electorate)
+    this.#deciders = electorate.voters.join()
     this.#isChanged = false
     return this.problem
   }

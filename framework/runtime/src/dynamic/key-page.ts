@@ -54,7 +54,6 @@ export async function readKeyPage(
   const start = decodeCursor(cursor ?? "")
   if (start === undefined || start.partition >= partitions)
     throw new InvalidArgument(`the keys of ${type}`, "the cursor is not from a page of keys")
-  await checkReplicasList(client, type, mode)
   const callee = { definition, member: KEYS_METHOD, key: KEYS_CALL_KEY }
   const reads = mode.traits.executes === "all" ? undefined : defaultReadConsistencyOf(mode)
   const [keys, untilMs]: [Array<string>, number] = [[], performance.now() + SEARCH_MS]
@@ -64,6 +63,7 @@ export async function readKeyPage(
     if (position !== start && performance.now() > untilMs) return paused
     let page: ReplicaKeyPage
     try {
+      await checkReplicasList(client, { type, partition: Partition(partition) }, mode)
       page = (await client
         .partitionClientOf(mode, Partition(partition))
         .invoke(callee, sliceOf(encode([at])), reads)) as ReplicaKeyPage // the query's result

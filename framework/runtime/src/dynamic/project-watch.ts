@@ -112,6 +112,16 @@ export class ProjectWatch {
   }
 
   async #refresh(): Promise<void> {
+    const serving = [...this.#watches.values()].filter(({ isServing }) => isServing)
+    await this.#ask()
+    if (serving.some(({ isServing }) => !isServing)) {
+      this.#lookedUpMs = Number.NEGATIVE_INFINITY // its voters may have been replaced
+      await this.#ask()
+    }
+    if (!this.#isClosed) this.#publish()
+  }
+
+  async #ask(): Promise<void> {
     if (!this.#isClosed && this.#lookup === undefined && performance.now() >= this.#lookedUpMs + LOOKUP_MS) {
       // The known groups stay in use while the log is unavailable.
       const lookup = this.#lookUp().catch(() => undefined)
@@ -120,7 +130,6 @@ export class ProjectWatch {
     }
     if (this.#isClosed) return
     await Promise.all(Array.from(this.#watches.values(), (watch) => watch.refresh()))
-    if (!this.#isClosed) this.#publish()
   }
 
   async #lookUp(): Promise<void> {

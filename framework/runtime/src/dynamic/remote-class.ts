@@ -15,7 +15,6 @@ import {
   LockstepError,
   Malformed,
   Overloaded,
-  partitionOf,
 } from "@lockstep/core"
 import type { Reads, ReplicationMode } from "@lockstep/replication"
 import type { GroupClient } from "../client/group-client.ts"
@@ -92,15 +91,15 @@ export class RemoteClass {
       encodeCall(member, args, options.idempotencyKey),
       this.#readsOf(member, options.reads),
     ]
-    const partition = partitionOf({ type: definition.type, key }, client.group.partitions)
-    const sender = (this.#partitions[partition] ??= client.partitionClientOf(mode, partition))
+    const [sender, { routesRevision }] = [this.#senderOf(key), client]
     const { session: text = "" } = options
     const session = text === "" ? NO_SESSION : readSession(member, text, () => new CallSession(text))
-    const part = session.partOf(client.group, partition)
+    const part = session.partOf(client.group, sender.partition)
     const isAdopted = part === undefined || readSession(member, text, () => sender.adopt(part))
     const nextSession = (): string => {
-      const own = isAdopted || sender.adopt(part) ? sender.session : undefined
-      return own === undefined ? text : session.with(client.group, partition, own)
+      const owner = routesRevision === client.routesRevision ? sender : this.#senderOf(key)
+      const own = isAdopted || sender.adopt(part) ? owner.session : undefined
+      return own === undefined ? text : session.with(client.group, owner.partition, own)
     }
     const send = (consistency: Reads | undefined): Promise<CallResult> =>
       sender.invoke({ definition, member, key }, bytes, consistency).then(
@@ -114,6 +113,11 @@ export class RemoteClass {
     // A command or a linearizable query sees every write, whatever the token says.
     if (mode.traits.reads.includes("linearizable")) return send(reads && "linearizable")
     return this.#adopt(sender, part).then(() => send(reads))
+  }
+
+  #senderOf(key: string): PartitionClient {
+    const partition = this.client.partitionOf({ type: this.definition.type, key })
+    return (this.#partitions[partition] ??= this.client.partitionClientOf(this.mode, partition))
   }
 
   #readsOf({ kind, target }: ActorMethod, reads: Reads | undefined): Reads | undefined {

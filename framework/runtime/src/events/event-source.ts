@@ -1,9 +1,10 @@
-import type { ClientId, ReplicaId, Roster } from "@lockstep/core"
+import type { ClientId, ReplicaId, Roster, Partitioning } from "@lockstep/core"
 import type { SubscriberInput, SubscriberOutput } from "@lockstep/replication"
 
 /** The way from a client to the events of one group: NATS, or an outbox in memory. */
 export interface EventSource {
   readonly client: ClientId
+  readonly partitioning: Partitioning
   /** The id and the latest known roster of each partition's log. */
   readonly logIds: ReadonlyArray<string>
   readonly rosters: ReadonlyArray<Roster>

@@ -12,6 +12,7 @@ import { type EventLink, type EventListener, type EventSource, OTHER_SUBSCRIPTIO
 /** Serves the events of an outbox in this process, as if every voter of one partition had that outbox. */
 export class InMemoryEventSource implements EventSource {
   readonly client: ClientId
+  readonly partitioning = { partitions: 1 }
   readonly logIds = [LOG_ID]
   readonly rosters
   readonly deadlineMs = DEFAULT_CLIENT_LIMITS.deadlineMs

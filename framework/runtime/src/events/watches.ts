@@ -32,8 +32,8 @@ export class Watches {
   }
 
   watcherOf(actor: { readonly type: string; readonly key: string }): Watcher {
-    const [{ type }, { client, logIds, rosters }] = [actor, this.#source]
-    const partition = partitionOf(actor, logIds.length)
+    const [{ type }, { client, partitioning, logIds, rosters }] = [actor, this.#source]
+    const partition = partitionOf(actor, partitioning)
     const [name, logId, roster] = [`${partition} ${type}`, logIds[partition], rosters[partition]]
     invariant(logId !== undefined && roster !== undefined, "each partition has a log and a roster")
     const watcher =

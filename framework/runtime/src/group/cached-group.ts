@@ -54,6 +54,7 @@ export function decodeGroupDescriptor(bytes: Uint8Array): GroupDescriptor {
       replicas,
       rosters,
       partitions,
+      ...(given.tags === true && { tags: true }),
       logIds,
       ...(typeof given.authority === "string" && { authority: given.authority }),
       ...(given.semantics !== undefined && { semantics: positiveCount(given.semantics) }),

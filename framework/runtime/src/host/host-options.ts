@@ -37,6 +37,7 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
   readonly create?: {
     readonly replicas: ReadonlyArray<string>
     readonly partitions?: number
+    readonly tags?: boolean | undefined
     readonly checkpointEveryBatches?: number
     readonly log?: Partial<LogSettings>
   }

@@ -420,6 +420,7 @@ function createOrDescribeGroup(
     group,
     replicas: parseReplicaIds(options.create.replicas),
     partitions: options.create.partitions ?? 1,
+    tags: options.create.tags,
     checkpointEveryBatches: checkpointEveryBatches ?? CHECKPOINT_EVERY_BATCHES,
     log: { ...DEVELOPMENT_LOG_SETTINGS, ...options.create.log },
     ...safety,

@@ -14,6 +14,7 @@ import {
   LEGACY_SEMANTICS_VERSION,
   type Partition,
   type ReplicaId,
+  Ownership,
 } from "@lockstep/core"
 import { type Connection, type Environment, foundersOf, type GroupDescriptor } from "@lockstep/nats"
 import {
@@ -217,6 +218,7 @@ export class ReplicaComponents {
       definitions,
       determinism,
       partitions: group.partitions,
+      tags: group.tags,
       callers: this.callers,
       checkpointEveryBatches: group.checkpointEveryBatches,
       checkpointEveryBytes: group.checkpointEveryBytes,
@@ -299,6 +301,7 @@ export class ReplicaComponents {
       definitions,
       callers: this.callers,
       gate: this.watch,
+      ownership: Ownership.of(partition, this.#setup.group),
       pause: pauseIfTurnIsLong,
       throttle: this.limiter?.throttle,
       clock: this.#setup.ahead?.now ?? Date.now,

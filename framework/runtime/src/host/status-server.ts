@@ -61,6 +61,7 @@ export function replicaReportOf(
     followsRosters: true,
     actsOnRuns: true,
     followsPlacement: true,
+    routesByTags: true,
     workflows: Object.fromEntries(actors.map(defineActor).flatMap(workflowVersionsOf)),
     ...(forbiddenChannels.length > 0 && { forbiddenChannels }),
     engine: host.build.parts.get("Node"),

@@ -21,6 +21,8 @@ const REPLICA_CAPABILITIES = {
   /** Since 0.2.0. Earlier replicas ignore the entries that skip a call or lift a quarantine. */
   StuckCalls: ({ partitions }) =>
     partitions.every((one) => one.quarantine !== undefined || one.lostLog !== undefined),
+  /** Since 0.2.0. Earlier replicas ignore placement tags, and cannot read a link to a group that has them. */
+  Tags: ({ routesByTags }) => routesByTags === true,
   /** Since 0.1.0. */
   Workflows: ({ workflows }) => workflows !== undefined,
 } satisfies Record<string, (report: ReplicaReport) => boolean>

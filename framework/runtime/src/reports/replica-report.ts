@@ -77,6 +77,8 @@ export interface ReplicaReport {
   readonly followsRosters?: true
   /** Whether the replica can read an operator's actions on runs. Absent before 0.2.0. */
   readonly actsOnRuns?: true
+  /** Whether the replica supports placement tags. Absent before 0.2.0. */
+  readonly routesByTags?: true
   /** Whether the replica can take part in a placed group. Absent before 0.2.0. */
   readonly followsPlacement?: true
   /** The version of each of the replica's workflows, by `Class.method`. Absent before 0.1.0. */

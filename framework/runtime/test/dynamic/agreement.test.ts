@@ -1,6 +1,6 @@
 import { initialRoster, ReplicaId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { DescriptionAgreement } from "../../src/dynamic/agreement.ts"
+import { DescriptionAgreement, electoratesOf } from "../../src/dynamic/agreement.ts"
 
 const replicas = ["r0", "r1", "r2"].map(ReplicaId)
 const mode = { kind: "state-machine", quorum: 2, rules: {}, reads: [] }
@@ -28,7 +28,7 @@ function readerOf(kind: string | undefined) {
       if (classes === "absent") agreement.markAbsent(ReplicaId(`r${i}`))
       else if (classes !== "silent")
         agreement.state(ReplicaId(`r${i}`), Buffer.from(JSON.stringify({ format: 1, classes })))
-    agreement.decide(group)
+    for (const electorate of electoratesOf(group)) agreement.decide(electorate)
     return agreement.classes
   }
 }

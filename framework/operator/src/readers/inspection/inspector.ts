@@ -65,7 +65,7 @@ class GroupInspector implements Inspector {
   async actor(type: string, key: string): Promise<ActorInspection> {
     checkLengths(type, key)
     const group = await this.#describe()
-    const partition = partitionOf({ type, key }, group.partitions)
+    const partition = partitionOf({ type, key }, group)
     const compare = ({ answers, unread }: Replies<"Actor">): ActorInspection => {
       const snapshots = answers.map(({ replica, answer }) => Object.assign(answer.actor, { replica }))
       return { group: group.group, partition, type, key, ...compareCopies(snapshots, unread) }

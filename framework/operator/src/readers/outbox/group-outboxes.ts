@@ -1,4 +1,4 @@
-import { GroupName, Partition } from "@lockstep/core"
+import { GroupName, Partition, partitionOf } from "@lockstep/core"
 import {
   type Connection,
   describeGroup,
@@ -77,6 +77,10 @@ export class GroupOutboxes {
 
   get partitions(): ReadonlyArray<Partition> {
     return this.#group.rosters.map((_, index) => Partition(index))
+  }
+
+  partitionOf(actor: { readonly type: string; readonly key: string }): Partition {
+    return partitionOf(actor, this.#group)
   }
 
   /** Returns a partition's figures and channels. Rejects with MessagingUnconfirmed, like the other methods. */

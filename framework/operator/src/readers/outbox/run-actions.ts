@@ -1,5 +1,5 @@
 import { parseRunId, type RunState } from "@lockstep/actor"
-import { type Partition, partitionOf } from "@lockstep/core"
+import type { Partition } from "@lockstep/core"
 import type { RestartObstacle, RunAction } from "@lockstep/replication"
 import type { RunFilter, RunSummary } from "@lockstep/runtime"
 import type { RunChange } from "../../run-change.ts"
@@ -71,9 +71,7 @@ export async function actOnRuns(
   if (!isSingleEnd) await Promise.all(affected.map((group) => group.checkRunActions()))
   const after = new Map<string, RunSummary>()
   for (const group of dryRun ? [] : affected) {
-    const byPartition = Map.groupBy(byGroup.get(group.name) ?? [], (run) =>
-      partitionOf(run, group.partitions.length),
-    )
+    const byPartition = Map.groupBy(byGroup.get(group.name) ?? [], (run) => group.partitionOf(run))
     for (const [partition, own] of byPartition)
       for (let start = 0; start < own.length; start += ENTRY_RUNS_MAX) {
         const tokens = own.slice(start, start + ENTRY_RUNS_MAX).map(({ token }) => token)

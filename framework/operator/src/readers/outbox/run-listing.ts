@@ -1,5 +1,5 @@
 import { decodeSettled, parseRunId, type RunState, type RunStatus, type RunStep } from "@lockstep/actor"
-import { decode, type Partition, partitionOf } from "@lockstep/core"
+import { decode, type Partition } from "@lockstep/core"
 import {
   compareRuns,
   type ReportedValue,
@@ -84,7 +84,7 @@ export async function readRun(
   const address = parseRunId(id)
   const group = groups.find(({ name, mayHaveRuns }) => name === address?.group && mayHaveRuns)
   if (address === undefined || group === undefined) return undefined
-  const partition = partitionOf(address, group.partitions.length)
+  const partition = group.partitionOf(address)
   const steps: Array<DetailedStep> = []
   for (;;) {
     const report = await group.readRun(partition, { token: address.token, afterStep: steps.length, details })

@@ -21,6 +21,8 @@ export interface GroupStatusSnapshot {
   readonly group: string
   /** Whether the group's commands are signed. Undefined if unknown. */
   readonly signed?: boolean
+  /** Present if the group places actors by the tags of their keys. */
+  readonly tags?: boolean
   /** The membership (voters and standbys) of each partition, indexed by partition number. */
   readonly rosters: ReadonlyArray<Roster>
   /** Reports of the replicas that replied, sorted by name. */
@@ -56,7 +58,7 @@ export async function collectGroupStatus(
     patienceMs = PATIENCE_MS,
   }: Pick<GroupStatusQueryOptions, "group" | "expected" | "patienceMs">,
 ): Promise<GroupStatusSnapshot> {
-  const { rosters, authority } = await describeGroup(connection, GroupName(group))
+  const { rosters, tags, authority } = await describeGroup(connection, GroupName(group))
   // read the logs before the replicas, so that entries appended in between do not count as lag
   const logs = await readLogs(connection, { group, partitions: rosters.length }, patienceMs)
   const names = [...expected, ...rosters.flatMap(({ voters, standbys }) => [...voters, ...standbys])]
@@ -64,6 +66,7 @@ export async function collectGroupStatus(
   return {
     group,
     signed,
+    ...(tags && { tags }),
     rosters,
     logs,
     ...(await requestReplicaReports(connection, group, names, patienceMs)),

@@ -1,5 +1,11 @@
 import { type ActorDefinition, type CallerIdentityMode, keyListingDenialReason } from "@lockstep/actor"
-import { callerNameOfClientId, type ClientId, type Partition } from "@lockstep/core"
+import {
+  callerNameOfClientId,
+  type ClientId,
+  type Partition,
+  clientReads,
+  type Ownership,
+} from "@lockstep/core"
 import type { ChannelPosition } from "../../outbox/batch.ts"
 import type { EventLog } from "../../outbox/event-log.ts"
 import type { Runs } from "../../outbox/runs.ts"
@@ -11,6 +17,7 @@ export interface EventServerOptions {
   readonly logId: string
   readonly definitions: ReadonlyMap<string, ActorDefinition>
   readonly callers?: CallerIdentityMode
+  readonly ownership?: Ownership | undefined
 }
 
 /** The state from which a replica serves events, between two steps. */
@@ -56,10 +63,16 @@ export function isInterrupted(before: ServedEvents | undefined, served: ServedEv
 /** Returns undefined if the client may read the events of this class. */
 export function refusalOf(
   { client, type }: Pick<EventPoll, "client" | "type">,
-  { definitions, callers }: EventServerOptions,
+  { definitions, callers, ownership }: EventServerOptions,
 ): Extract<WatchAnswer, { readonly _tag: "UnknownClass" | "Forbidden" }> | undefined {
   const definition = definitions.get(type)
   if (definition?.messaging !== true) return { _tag: "UnknownClass" }
+  // Such a client could wait for one actor's events in the wrong partition, and its poll does not name the actor.
+  if (ownership !== undefined && !clientReads(client, "Moved"))
+    return {
+      _tag: "Forbidden",
+      detail: "the group has placement tags, so its subscribers need Lockstep 0.2.0 or later",
+    }
   const detail = keyListingDenialReason(definition, client, callers)
   return detail === undefined ? undefined : { _tag: "Forbidden", detail }
 }

@@ -8,6 +8,7 @@ import {
   type CommandPosition,
   type Stopwatch,
   type ResolvedMethod,
+  KEYS_METHOD,
 } from "@lockstep/actor"
 import {
   type StoredBatchResult,
@@ -30,6 +31,7 @@ import {
   ownCopyOf,
   stuckRefusalFor,
   readerOf,
+  type Ownership,
 } from "@lockstep/core"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { CallerRateLimiter } from "../../replica/caller-rate-limiter.ts"
@@ -50,6 +52,7 @@ export class BatchExecutor {
   readonly #actors: ActorTable
   readonly #sessions: SessionTable
   readonly #gate: ExecutionGate
+  readonly #ownership: Ownership | undefined
   readonly #outbox: TransactionalOutbox | undefined
   readonly #observer: CommandObserver | undefined
   readonly #stopwatch: Stopwatch | undefined
@@ -68,6 +71,7 @@ export class BatchExecutor {
     readonly actors: ActorTable
     readonly sessions: SessionTable
     readonly gate: ExecutionGate
+    readonly ownership: Ownership | undefined
     readonly outbox?: TransactionalOutbox | undefined
     readonly observer: CommandObserver | undefined
     readonly stopwatch: Stopwatch | undefined
@@ -77,6 +81,7 @@ export class BatchExecutor {
     this.#actors = options.actors
     this.#sessions = options.sessions
     this.#gate = options.gate
+    this.#ownership = options.ownership
     this.#outbox = options.outbox
     this.#observer = options.observer
     this.#stopwatch = options.stopwatch
@@ -145,6 +150,18 @@ export class BatchExecutor {
     }
   }
 
+  /** Whether a call names an actor of another partition. The built-in methods of runs have no resolved `target`. */
+  isForeign(
+    { methods }: Batch,
+    { method, key }: BatchCommand,
+    target: ResolvedMethod | RefusalReason,
+  ): boolean {
+    if (this.#ownership === undefined) return false
+    if (typeof target === "object" && (target.member === KEYS_METHOD || target.residents.has(key)))
+      return false
+    return this.#ownership.isForeign({ type: methods[method]?.type ?? "", key })
+  }
+
   #apply(batch: Batch, semantics: number, isReplayed: boolean): StoredBatchResult {
     const observer = isReplayed ? undefined : this.#observer
     const stopwatch = isReplayed ? undefined : this.#stopwatch
@@ -185,6 +202,10 @@ export class BatchExecutor {
       }
       const command = batch.commands[index] as BatchCommand // the index is in bounds
       const target = targets[command.method] as ResolvedMethod | "UnknownActor" | "UnknownMethod" // the decoder checked the index
+      if (this.#ownership !== undefined && this.isForeign(batch, command, target)) {
+        writeRefusedOutcome(writer, ...this.#ownership.refusalFor(caller))
+        continue
+      }
       if (typeof target === "string") {
         this.#answerUnhosted(batch, command, target)
         continue

@@ -19,6 +19,7 @@ import {
   SessionTable,
   type StoredBatchResult,
   replicaSource,
+  Ownership,
 } from "@lockstep/core"
 import type { Checkpoint } from "../../protocol/checkpoint.ts"
 import type { ReplicaEvent } from "../../protocol/event.ts"
@@ -130,6 +131,7 @@ export class PartitionState {
       actors,
       sessions,
       gate,
+      ownership: Ownership.of(options.partition, options),
       outbox,
       observer,
       stopwatch,

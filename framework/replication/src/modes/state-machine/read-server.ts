@@ -108,12 +108,13 @@ export class ReadServer {
   }
 
   #answer(batch: Batch, queries: Batch["commands"]): StoredBatchResult {
-    const [{ actors, cutover }, writer] = [this.#state, this.#outcomes]
+    const [{ actors, cutover, execution }, writer] = [this.#state, this.#outcomes]
     const targets = batch.methods.map(({ type, member }) => actors.find(type, member, cutover.semantics))
     writer.reset()
     for (const [index, query] of queries.entries()) {
       const target = targets[query.method]
-      if (typeof target === "object" && writer.length < REPLY_BYTES_MAX && this.#admits(target, query))
+      const isOwn = typeof target === "object" && !execution.isForeign(batch, query, target)
+      if (isOwn && writer.length < REPLY_BYTES_MAX && this.#admits(target, query))
         this.#run(batch, target, query, batch.number + index)
       else writeRefusedOutcome(writer, "Postponed", "")
     }

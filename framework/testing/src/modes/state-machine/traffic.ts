@@ -101,9 +101,12 @@ class CountedGroup {
 
   constructor(partitions: number) {
     for (let i = 0; this.#keys.size < partitions; i++)
-      this.#keys.set(partitionOf({ type: "Forwarder", key: `k${i}` }, partitions), `k${i}`)
+      this.#keys.set(partitionOf({ type: "Forwarder", key: `k${i}` }, { partitions }), `k${i}`)
     this.#worlds = Array.from({ length: partitions }, (_, i) => {
-      const mode = { replication: () => MODE, createRun: (world: World) => this.#hooksOf(world, Partition(i)) }
+      const mode = {
+        replication: () => MODE,
+        createRun: (world: World) => this.#hooksOf(world, Partition(i)),
+      }
       return new Simulation(scenarioOf(Partition(i), partitions), WORKLOAD, mode, this.schedule)
     })
   }
@@ -155,9 +158,16 @@ class CountedGroup {
       return this.schedule.after(1, "rosters", () => sender.handleChannelInput(input))
     }
     const [to, { replica }] = [this.#worlds[output.to.partition], sender]
-    const input = { _tag: "Channel", from: { group: GROUP, partition }, replica, bytes: output.bytes } as const
+    const input = {
+      _tag: "Channel",
+      from: { group: GROUP, partition },
+      replica,
+      bytes: output.bytes,
+    } as const
     for (const receiver of to?.replicas ?? [])
-      to?.network.send(replica, receiver.replica, "packet", "datagram", () => receiver.handleChannelInput(input))
+      to?.network.send(replica, receiver.replica, "packet", "datagram", () =>
+        receiver.handleChannelInput(input),
+      )
   }
 }
 

@@ -34,7 +34,7 @@ export function addressOf({ group, type, key }: ActorName): string {
 }
 
 export function isHostedAt(actor: ActorName, { group, partition, partitions }: PartitionPlace): boolean {
-  return actor.group === group && partitionOf(actor, partitions) === partition
+  return actor.group === group && partitionOf(actor, { partitions }) === partition
 }
 
 /** Returns the classes of one partition, and the calls to its actors. */
@@ -75,5 +75,5 @@ function nextCallTo(account: ActorName, random: Random): WorkloadCall {
 
 function twoKeysIn(type: string, partition: number): ReadonlyArray<ActorName> {
   const all = Array.from("abcdefghijklmnop", (key) => ({ group: SHOP, type, key }))
-  return all.filter((actor) => partitionOf(actor, 2) === partition).slice(0, 2)
+  return all.filter((actor) => partitionOf(actor, { partitions: 2 }) === partition).slice(0, 2)
 }
