@@ -66,7 +66,7 @@ export function findFaultToleranceGaps(manifest: Manifest, { actors }: LoadedCla
 
 /** Whether `voters` applies to the class's mode. */
 export function isPlaceable(actorClass: ActorClass): boolean {
-  return ["state-machine", "primary-backup"].includes(modeOf(actorClass).kind)
+  return ["votes", "primary"].includes(modeOf(actorClass).traits.decides)
 }
 
 function findPoolGap(
