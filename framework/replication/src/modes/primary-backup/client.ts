@@ -273,10 +273,17 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
       if (isOver) this.#expire(pending)
       if (!isOver && pending.sends >= SENDS_BEFORE_LOCATE) this.#locateIfDue(nowMs)
       if (!isOver && nowMs >= pending.deadlineMs - this.#withdrawMs) this.#withdraw(pending)
-      if (!isOver && nowMs >= pending.retryAtMs) this.#send(pending, nowMs)
+      if (!isOver && nowMs >= pending.retryAtMs) this.#resend(pending, nowMs)
     }
     this.#session.expireWaiting(nowMs, () => this.#locator.unreachableError())
     this.#dispatch(nowMs)
+  }
+
+  #resend(pending: InFlightBatch<Call>, nowMs: number): void {
+    // A silent backup may have been replaced. The primary answers in its place, so nothing else would show that.
+    if (typeof pending.reads === "object" && this.#locator.tryRefresh(nowMs))
+      this.#session.emit({ _tag: "Refresh" })
+    this.#send(pending, nowMs)
   }
 
   get #withdrawMs(): number {

@@ -21,6 +21,8 @@ export class PrimaryLocator {
   #primary: ReplicaId | undefined
   #locateAtMs = Number.NEGATIVE_INFINITY
   #unansweredRounds = 0
+  /** Whether any replica has replied since the last `Locate` round began. */
+  #hasHeard = true
   #nextBackupIndex = 0
 
   constructor(roster: Roster) {
@@ -45,6 +47,7 @@ export class PrimaryLocator {
     if (epoch <= this.#rosterEpoch) return false
     this.#voters = voters
     this.#rosterEpoch = epoch
+    this.#hasHeard = true
     this.#rosterNews.reset()
     return true
   }
@@ -62,8 +65,14 @@ export class PrimaryLocator {
     readonly needsRoster: boolean
   } {
     this.#locateAtMs = nowMs + (this.#primary === undefined ? LOCATE_MS : SUSPECT_MS)
-    const needsRoster = ++this.#unansweredRounds > UNANSWERED_ROUNDS_MAX && this.#rosterNews.tryRefresh(nowMs)
-    return { voters: this.#voters, needsRoster }
+    const isSuspect = ++this.#unansweredRounds > UNANSWERED_ROUNDS_MAX || !this.#hasHeard
+    this.#hasHeard = false
+    return { voters: this.#voters, needsRoster: isSuspect && this.tryRefresh(nowMs) }
+  }
+
+  /** Whether the client may reload the roster now. See `RosterRefreshBackoff`. */
+  tryRefresh(nowMs: number): boolean {
+    return this.#rosterNews.tryRefresh(nowMs)
   }
 
   /** Creates the error for commands that no primary accepted before the deadline. They were not executed. */
@@ -78,6 +87,7 @@ export class PrimaryLocator {
    * does not identify the primary.
    */
   updatePrimary(reply: Reply, from: ReplicaId): boolean {
+    this.#hasHeard = true
     const isFromBackup = reply._tag === "Stale" || (this.#primary !== undefined && from !== this.#primary)
     const primary = reply._tag === "Elsewhere" ? reply.primary : isFromBackup ? undefined : from
     if (primary === undefined || reply.term < this.#term) return false
