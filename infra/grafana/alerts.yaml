@@ -29,15 +29,18 @@ groups:
         annotations:
           summary: "{{ $labels.lockstep_replica }} reset its state and rejoined: {{ $labels.lockstep_reason }}"
           description: The replica saved the evidence and is on probation. It halts if it is wrong again.
+      # Neither the standby of a move nor the moment in which two replicas swap roles raises the peak.
       - alert: LockstepFewerReplicasFollow
         expr: >-
-          sum by (lockstep_group, lockstep_partition) (lockstep_replica_state{lockstep_state="following"})
-          < max_over_time(sum by (lockstep_group, lockstep_partition) (lockstep_replica_state{lockstep_state="following"})[1d:1m])
+          sum by (lockstep_group, lockstep_partition) (lockstep_replica_state{lockstep_state="following"}
+          unless on (lockstep_group, lockstep_partition, lockstep_replica) lockstep_replica_role{lockstep_role="voter"} == 0)
+          < max_over_time(min_over_time(sum by (lockstep_group, lockstep_partition) (lockstep_replica_state{lockstep_state="following"}
+          unless on (lockstep_group, lockstep_partition, lockstep_replica) lockstep_replica_role{lockstep_role="voter"} == 0)[3m:1m])[1d:1m])
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} has fewer replicas than its peak in the last day"
-          description: "{{ $value }} replicas follow the log. A missing replica can neither vote nor take over."
+          summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} has fewer voters than its peak in the last day"
+          description: "{{ $value }} voters follow the log. A missing replica can neither vote nor take over."
       - alert: LockstepReplicaWaitsForBuild
         expr: max by (lockstep_group, lockstep_partition, lockstep_replica) (lockstep_replica_state{lockstep_state="waiting"}) == 1
         for: 10m

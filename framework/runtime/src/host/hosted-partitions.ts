@@ -26,6 +26,8 @@ interface HostedPartition {
 /** The partitions of one group that a replica runs now. */
 export class HostedPartitions {
   readonly #hosted = new Map<number, HostedPartition>()
+  /** The metrics of the partitions that have moved away. */
+  readonly #retired = new Map<Partition, ReplicaMetrics>()
   readonly #onEvent: GroupHostOptions["onEvent"]
   readonly #logOf: (partition: Partition) => LogStatus | undefined
 
@@ -66,6 +68,7 @@ export class HostedPartitions {
     const actorBytesMax = options.actorBytesMax ?? defaultActorBytesMax(expected * options.groupCount)
     const { times } = metrics
     const replicaHost = new ReplicaHost({ ...setup, options: { ...options, actorBytesMax, onEvent }, times })
+    this.#retired.get(partition)?.end()
     metrics.begin(replicaHost, () => this.#logOf(partition))
     this.#hosted.set(partition, { replicaHost, metrics, onEvent })
   }
@@ -74,7 +77,8 @@ export class HostedPartitions {
   async remove(partition: Partition): Promise<void> {
     const hosted = this.#hosted.get(partition)
     this.#hosted.delete(partition)
-    hosted?.metrics.end()
+    hosted?.metrics.retire()
+    if (hosted !== undefined) this.#retired.set(partition, hosted.metrics)
     await hosted?.replicaHost.close(0)
   }
 
@@ -82,5 +86,6 @@ export class HostedPartitions {
   async close(drainMs: number): Promise<void> {
     await Promise.all(this.all.map((replicaHost) => replicaHost.close(drainMs)))
     for (const { metrics } of this.#hosted.values()) metrics.end()
+    for (const metrics of this.#retired.values()) metrics.end()
   }
 }

@@ -10,7 +10,7 @@ import type {
 import type { HostEvent } from "../../reports/host-event.ts"
 import type { LogStatus } from "../../reports/replica-report.ts"
 import { registerMetricCollector, type ReportMetricCallback, registeredMeter } from "./instruments.ts"
-import { REPLICA_STATES } from "./metrics.ts"
+import { REPLICA_STATES, METRICS } from "./metrics.ts"
 import { ATTRIBUTES } from "../names.ts"
 import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
 import { ReplicaTimings } from "./replica-timings.ts"
@@ -40,6 +40,7 @@ export class ReplicaMetrics {
   readonly times: ReplicaTimings | undefined
   /** The classes that have had a backlog. Their series go back to 0 instead of keeping the last value. */
   readonly #backlogged = new Set<string>()
+  #collector: ((report: ReportMetricCallback) => void) | undefined
   #unregister: (() => void) | undefined
 
   constructor(location: ReplicaLocation) {
@@ -60,10 +61,25 @@ export class ReplicaMetrics {
   begin(replicaHost: WatchedReplica, log: () => LogStatus | undefined = () => undefined): void {
     const meter = registeredMeter()
     if (meter === undefined) return
-    this.#unregister = registerMetricCollector(meter, (report) => {
+    this.#collector = (report) => {
       this.#collect(report, replicaHost)
       this.#collectLog(report, log())
+    }
+    this.#unregister = registerMetricCollector(meter, this.#run)
+  }
+
+  readonly #run = (report: ReportMetricCallback): void => this.#collector?.(report)
+
+  /**
+   * Reports every gauge as 0 until `end()`, because the partition has moved away. An SDK would otherwise export each
+   * last value forever.
+   */
+  retire(): void {
+    const gauges: Array<Parameters<ReportMetricCallback>> = []
+    this.#collector?.((key, _, attributes) => {
+      if (METRICS[key].kind === "gauge") gauges.push([key, 0, attributes])
     })
+    this.#collector = (report) => gauges.forEach((gauge) => report(...gauge))
   }
 
   end(): void {
