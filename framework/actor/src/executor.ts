@@ -599,8 +599,9 @@ export class Executor {
     keyed: IdempotentCall | undefined,
   ): CommandTraceHandle | undefined {
     const { observer } = this.#options
-    const { trace, member } = execution.commands[index] as CommandToExecute // the caller checked the index
-    if (observer === undefined || !isObserved(observer, member, trace, undefined)) return undefined
+    const { actor, trace, member } = execution.commands[index] as CommandToExecute // the caller checked the index
+    const { type, key } = execution.actors[actor] as ActorToExecute // the caller checked the index
+    if (observer === undefined || !isObserved(observer, type, key, member, trace, undefined)) return undefined
     const command = executedCommandOf(execution, index, keyed)
     return observer.begin({ ...command, trace: trace ?? "", orderedMs: undefined, kind: execution.kind })
   }

@@ -47,7 +47,7 @@ export interface CommandObserver {
   /** True while the observer counts calls, and wants to see some that are not traced. */
   readonly isWatching?: boolean
   /** Counts a call while `isWatching`. Returns true if the observer wants to see it. */
-  count?(member: string, orderedMs: number | undefined): boolean
+  count?(type: string, key: string, member: string, orderedMs: number | undefined): boolean
   /** Receives a line of `context.log`. `handle` is needed only outside {@link CommandTraceHandle.run}. */
   log?(command: CommandIdentity, line: ActorLogLine, handle?: CommandTraceHandle): void
   /** Receives an exception that is not an ActorError. `handle` is as for `log`. */
@@ -115,13 +115,18 @@ export interface CommandTraceHandle {
   end(outcome: Uint8Array): void
 }
 
-/** Whether `observer.begin` must see a call. Ask exactly once for each call, because the observer may count it. */
+/**
+ * Whether `observer.begin` must see a call. Ask exactly once for each call, because the observer may count it. The
+ * arguments are no object, which would cost every call an allocation.
+ */
 export function isObserved(
   observer: CommandObserver,
+  type: string,
+  key: string,
   member: string,
   trace: string | undefined,
   orderedMs: number | undefined,
 ): boolean {
-  if (observer.isWatching === true && observer.count?.(member, orderedMs) === true) return true
+  if (observer.isWatching === true && observer.count?.(type, key, member, orderedMs) === true) return true
   return trace !== undefined && isSampled(trace)
 }

@@ -124,6 +124,7 @@ describe("the activity of a signed deployment in all modes", () => {
       expect(points.reduce((sum, point) => sum + point.callsPerSecond, 0)).toBe(6)
       expect(points.reduce((sum, point) => sum + point.errorsPerSecond, 0)).toBe(3)
       expect(points.find((point) => point.callsPerSecond > 0)?.latencyMs?.p99).toBeGreaterThan(0)
+      expect(series.find((one) => one.group === group)?.busiestActors).toMatchObject([{ key: "a" }])
       const lines = events.filter((event) => event.event === "actor-log" && event.group === group)
       expect(lines).toHaveLength(group === "main" ? 9 : 3)
       expect(lines[0]).toMatchObject({
@@ -144,6 +145,6 @@ describe("the activity of a signed deployment in all modes", () => {
     await using connection = await openConnection(as("operator"))
     const place = { connection, group: "main", descriptor: undefined }
     const unsigned = await ask(ACTIVITY, place, { activity: {} }, { replicas: ["r0"], timeoutMs: 30_000 })
-    expect(unsigned.get("r0")).toMatchObject({ isWithheld: true, calls: [], errors: [] })
+    expect(unsigned.get("r0")).toMatchObject({ isWithheld: true, calls: [], errors: [], actors: [] })
   }, 120_000)
 })

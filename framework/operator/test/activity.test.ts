@@ -83,6 +83,15 @@ describe("a group's series", () => {
   const busy = { second: 1, calls: 1000, isSampled: true, failed: 1, latencies: [[1, 10]] } as const
   const slow = { second: 1, calls: 20, isSampled: false, failed: 0, latencies: [[50, 20]] } as const
 
+  it("counts each partition once in a pool of state machine replicas", () => {
+    const activity = new GroupActivity("main")
+    for (const [index, partition] of [0, 0, 1, 1].entries()) {
+      const seconds = [{ ...busy, partitions: [[partition, 1000]] } as const, { ...idle, second: 2 }]
+      activity.add(`r${index}`, { isShared: true, calls: [], errors: [], seconds })
+    }
+    expect(activity.series.points).toMatchObject([{ callsPerSecond: 2000, errorsPerSecond: 200 }])
+  })
+
   it.each([
     [false, 1020],
     [true, 1000],

@@ -237,5 +237,6 @@ export {
   placementRulesOf,
   planPlacement,
   type PoolMember,
+  zoneShareOf,
 } from "./placement/planner.ts"
 export { planPrimaries } from "./placement/primaries.ts"

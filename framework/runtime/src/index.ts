@@ -59,6 +59,8 @@ export {
   type ActivityReport,
   type ActivitySecond,
   type ExecutedCall,
+  BUSIEST_ACTORS_MAX,
+  type BusyActor,
   RECENT_CALLS_MAX,
   RECENT_ERRORS_MAX,
   type ThrownError,

@@ -1,4 +1,5 @@
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
+import { describeReplicasWithoutTags } from "@lockstep/operator/readers"
 import { checkNames } from "../deployment/replica-selection.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { Deployment } from "../deployment/deployment.ts"
@@ -102,6 +103,7 @@ async function waitUntilReady(deployment: Deployment): Promise<void> {
     (await deployment.waitFor((survey) => [
       ...describeUnreadyReplicas(deployment.names, survey),
       ...describeStaleCopies(survey),
+      ...describeReplicasWithoutTags(survey).map(({ found }) => found),
     ])) ??
     (await waitForLogMoves(deployment))
   if (obstacles !== undefined)

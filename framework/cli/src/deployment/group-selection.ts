@@ -1,6 +1,7 @@
 import { openConnection } from "@lockstep/nats"
-import { requestReplicaReports } from "@lockstep/operator/readers"
+import { requestReplicaReports, type GroupStatusQueryOptions } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
+import { ReplicaId } from "@lockstep/core"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
 import { findProjectGroups, loadProject, type Project } from "../project/project.ts"
@@ -47,4 +48,13 @@ async function findGroupNames(
     const hosted = possible.filter((_, i) => (reports[i]?.replicas.length ?? 0) > 0)
     return hosted.length > 0 ? hosted : [manifest.group]
   }
+}
+
+/** Returns what a survey needs to know from a manifest that is narrowed to one group. */
+export function statusQueryOf({
+  group,
+  replicas,
+}: Manifest): Pick<GroupStatusQueryOptions, "group" | "expected" | "pool"> {
+  const pool = replicas.map(({ name, host, zone = host }) => ({ name: ReplicaId(name), host, zone }))
+  return { group, expected: pool.map(({ name }) => name), pool }
 }

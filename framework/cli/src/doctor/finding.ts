@@ -1,3 +1,4 @@
+import { mergeAcrossPartitions } from "@lockstep/operator/text"
 import { printable } from "../terminal.ts"
 
 /** A current or imminent problem that `lockstep doctor` found, and how to fix it. */
@@ -39,7 +40,7 @@ export interface DoctorCheckResult {
 export function toDoctorCheckResult(check: string, observed: Iterable<DoctorObservation>): DoctorCheckResult {
   // the groups of a project share processes, so several may report the same
   const all = [...new Map(Array.from(observed, (one) => [JSON.stringify(one), one])).values()]
-  const findings = all.filter((one) => "found" in one)
+  const findings = mergeAcrossPartitions(all.filter((one) => "found" in one))
   const unexamined = all.flatMap((one) => ("unexamined" in one ? [one.unexamined] : []))
   const notes = all.flatMap((one) => ("note" in one ? [one.note] : []))
   const trouble = findings.every((one) => "isWarning" in one) ? "warning" : "failed"

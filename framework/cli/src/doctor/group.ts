@@ -1,4 +1,5 @@
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { partitionReportIn } from "@lockstep/runtime"
 import type { Manifest } from "../manifest/manifest.ts"
 import type { DoctorFinding } from "./finding.ts"
 import { FULL_DISK_REMEDY, type ServerReport } from "./servers.ts"
@@ -27,7 +28,7 @@ export function* checkLogCopies(
         found: `only ${current.length} of ${copiesWanted} copies of the log of partition ${partition} are up to date (${current.join(", ")})`,
         remedy: `start the servers whose copy of the log is out of date; do not restart any other server until all copies are up to date. ${FULL_DISK_REMEDY}`,
       }
-    const damaged = replicas.flatMap(({ partitions }) => partitions[partition]?.log?.damaged ?? [])
+    const damaged = replicas.flatMap((report) => partitionReportIn(report, partition)?.log?.damaged ?? [])
     for (const server of new Set(damaged.map((copy) => copy.server)))
       yield {
         found: `server ${server} is missing entries in its copy of the log of partition ${partition}`,

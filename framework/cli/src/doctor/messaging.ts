@@ -8,7 +8,7 @@ import { formatCountOf } from "@lockstep/operator/text"
 import { replicaSupports } from "@lockstep/runtime"
 import type { DoctorObservation } from "./finding.ts"
 
-type Survey = Pick<GroupStatusSnapshot, "group" | "replicas" | "rosters">
+type Survey = Pick<GroupStatusSnapshot, "group" | "replicas" | "rosters" | "tags">
 
 /** Compares the links that the groups have with each other, and with the pairs of groups in the manifest. */
 export function* checkLinks(
@@ -19,6 +19,17 @@ export function* checkLinks(
   const existing = [...outboxes].flatMap(([group, all]) =>
     all.flatMap(({ settings }) => settings.links.map((link) => [group, link.group] as const)),
   )
+  for (const { group: target, tags = false } of surveys)
+    for (const [group, all] of outboxes)
+      if (
+        all.some(({ settings }) =>
+          settings.links.some((link) => link.group === target && (link.tags ?? false) !== tags),
+        )
+      )
+        yield {
+          found: `group ${target} has tags: ${tags}, but the link from ${group} says otherwise, so messages may be misrouted`,
+          remedy: "lockstep apply",
+        }
   const pairs = new Map([...wanted, ...existing].map((pair) => [pair.toSorted().join(), pair.toSorted()]))
   for (const [a = "", b = ""] of pairs.values()) {
     const lacks = (own: string, other: string): boolean =>

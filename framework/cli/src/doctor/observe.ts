@@ -30,6 +30,7 @@ import {
   type ServerReport,
 } from "./servers.ts"
 import { checkTruncation } from "./truncation.ts"
+import { measureLoad } from "./placement.ts"
 
 /** The observations that `lockstep doctor` has made of a running deployment. */
 export interface DeploymentObservations {
@@ -43,6 +44,7 @@ export interface DeploymentObservations {
   readonly unlisted?: ReadonlyArray<string>
   readonly backupTimes?: BackupTimes
   readonly removedClasses?: ReadonlyArray<DoctorObservation>
+  readonly load?: ReadonlyArray<DoctorObservation>
   readonly truncation: ReadonlyArray<DoctorObservation>
 }
 
@@ -84,11 +86,13 @@ export async function observeDeployment(
     const truncation = await checkTruncation(connection, surveys)
     groups = await Promise.all(groups.map((group) => withSizesAfterTruncation(connection, group)))
     const removed = await Promise.all(surveys.map((survey) => checkRemovedClasses(connection, survey)))
+    const load = await Promise.all(surveys.map((survey) => measureLoad(connection, manifest, survey)))
     return {
       servers,
       groups,
       obstacles,
       truncation,
+      load: load.flat(),
       removedClasses: removed.flat(),
       unlisted: project ? unlisted : [],
       backupTimes: await readBackupTimes(connection, surveys),

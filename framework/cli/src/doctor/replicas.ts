@@ -12,6 +12,7 @@ import { isSurgeNameFree, SURGE_NAME } from "../keys/permissions.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import type { DoctorFinding, DoctorWarning } from "./finding.ts"
 import { REPLY_TIMEOUT_MS } from "./servers.ts"
+import { statusQueryOf } from "../deployment/group-selection.ts"
 
 /** How long a replica may take to reach the position that the log had when the survey began. */
 const CATCH_UP_TIMEOUT_MS = 10_000
@@ -23,10 +24,13 @@ const POLL_INTERVAL_MS = 200
  */
 export async function surveyUntilCaughtUp(
   connection: Connection,
-  { group, replicas }: Manifest,
+  manifest: Manifest,
 ): Promise<GroupStatusSnapshot> {
-  const expected = replicas.map(({ name }) => name)
-  const survey = await collectGroupStatus(connection, { group, expected, patienceMs: REPLY_TIMEOUT_MS })
+  const { group } = manifest
+  const survey = await collectGroupStatus(connection, {
+    ...statusQueryOf(manifest),
+    patienceMs: REPLY_TIMEOUT_MS,
+  })
   const reports = new Map(survey.replicas.map((report) => [report.replica, report]))
   const findBehind = (): ReadonlyArray<string> =>
     [...reports.values()].filter((one) => mayCatchUp(one, survey.logs)).map((one) => one.replica)
@@ -47,7 +51,7 @@ function mayCatchUp(report: ReplicaReport, logs: GroupStatusSnapshot["logs"]): b
 
 export function* checkReplicaHealth(
   manifest: Manifest,
-  { replicas, silent, rosters, logs }: GroupStatusSnapshot,
+  { replicas, silent, rosters, logs, placement }: GroupStatusSnapshot,
 ): Generator<DoctorFinding | DoctorWarning> {
   yield* stuckCallsOf({ replicas }).map(describeStuckCall)
   for (const notice of describeQuarantines({ replicas })) yield { ...notice, isWarning: true }
@@ -61,7 +65,11 @@ export function* checkReplicaHealth(
     }
   for (const report of replicas.filter(({ replica }) => isRegular(replica))) {
     const { replica, partitions, live } = report
-    if (rosters.some((roster) => !roster.voters.some((voter) => voter === replica)))
+    // `checkPlacement` judges the rosters of a placed group
+    if (
+      placement === undefined &&
+      rosters.some((roster) => !roster.voters.some((voter) => voter === replica))
+    )
       yield {
         found: `replica ${replica} is running but is not a voting member of the group`,
         remedy:

@@ -1,4 +1,4 @@
-import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { type GroupStatusSnapshot, describeReplicasWithoutTags } from "@lockstep/operator/readers"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import { linkedGroupsOf } from "../manifest/links.ts"
 import type { Manifest } from "../manifest/manifest.ts"
@@ -27,6 +27,7 @@ import {
 import { type DeploymentObservations, findingOf, observeDeployment } from "./observe.ts"
 import { checkBuilds, checkReplicaHealth } from "./replicas.ts"
 import { checkFsync, checkServerVersions } from "./servers.ts"
+import { checkPlacement } from "./placement.ts"
 
 /**
  * Runs all checks of `lockstep doctor`, for all groups of the project. Read-only. A check that lacks its facts
@@ -40,7 +41,8 @@ export async function runDoctorChecks(
   const { project, gaps } = await checkZones(manifest)
   const served = await checkServedCertificates(manifest)
   const seen = await observeDeployment(manifest, project)
-  const { servers, groups, removedClasses = [] } = seen
+  const { servers, groups, removedClasses = [], load = [] } = seen
+  const hasPlacement = groups.some((one) => (one.manifest.voters ?? one.survey?.placement) !== undefined)
   const surveys = groups.flatMap(({ survey }) => survey ?? [])
   const replicas = surveys.flatMap((survey) => survey.replicas)
   const partitions = groups.reduce((sum, group) => sum + group.manifest.partitions, 0)
@@ -65,9 +67,15 @@ export async function runDoctorChecks(
     "drain time": [...noReplicas, ...checkShutdownTimeouts(replicas, killTimeoutMsOf(manifest, out))],
     "served certificates": served,
     "accepted keys": [...noServers, ...checkAcceptedKeys(manifest, servers)],
-    builds: [...noReplicas, ...checkEachGroup(seen, checkBuilds)],
+    builds: [
+      ...noReplicas,
+      ...checkEachGroup(seen, checkBuilds),
+      ...checkEachGroup(seen, (_, survey) => describeReplicasWithoutTags(survey)),
+    ],
     truncation: [...seen.truncation, ...checkEachGroup(seen, () => [])],
     ...(removedClasses.length > 0 && { "removed classes": removedClasses }),
+    ...(hasPlacement && { placement: checkEachGroup(seen, checkPlacement) }),
+    ...(load.length > 0 && { load }),
     ...messagingChecksOf(seen),
     ...coverageChecksOf(manifest, seen),
   }

@@ -11,6 +11,10 @@ export const statusCommand = Command.make(
       Flag.withDescription("Show only this group (default: all groups of the project)"),
       Flag.optional,
     ),
+    all: Flag.Boolean("all").pipe(
+      Flag.withDescription("List every partition and replica of a group with `voters`"),
+      Flag.withDefault(false),
+    ),
     watch: Flag.Boolean("watch").pipe(Flag.withDescription("Refresh every second"), Flag.withDefault(false)),
     json: Flag.Boolean("json").pipe(
       Flag.withDescription("Print one line of JSON per group and refresh"),

@@ -6,6 +6,7 @@ import {
   type GroupStatusQueryOptions,
   observeActivity,
   observeGroups,
+  type Activity,
 } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { sqlRunnerOf } from "../data/sql-process.ts"
@@ -13,13 +14,14 @@ import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { connectionOptionsOf } from "../keys/operator.ts"
 import { type Address, DEFAULT_MANIFEST, resolveAddress } from "../deployment/address.ts"
 import { shutdownSignal, print, printStderr } from "../subcommand.ts"
-import { selectGroups } from "../deployment/group-selection.ts"
+import { selectGroups, statusQueryOf } from "../deployment/group-selection.ts"
 import { printableJson } from "../terminal.ts"
 import { formatOverview } from "./terminal.ts"
 
 interface StatusOptions {
   readonly manifest: string | undefined
   readonly group: string | undefined
+  readonly all: boolean
   readonly watch: boolean
   readonly json: boolean
   readonly page: boolean
@@ -45,7 +47,7 @@ export async function showStatus(options: StatusOptions): Promise<void> {
   const caller = pageCaller === undefined ? undefined : callerOf(address, pageCaller)
   const groups = manifest === undefined ? [] : await selectGroups(manifest, options.group)
   const queries = [
-    ...groups.map(({ group, replicas }) => ({ group, expected: replicas.map(({ name }) => name) })),
+    ...groups.map(statusQueryOf),
     ...devGroupsOf(address, options.group).map((group) => ({ group })),
   ].map((query) => Object.assign({}, operator, query))
   await using observer = await observeGroups(queries)
@@ -68,18 +70,27 @@ export async function showStatus(options: StatusOptions): Promise<void> {
       ),
       caller,
     })
+  await using activity = observeActivity(queries)
+  void activity.look() // starts the replicas' sampling
   const signal = watch ? shutdownSignal() : undefined
   while (await sleep(POLL_INTERVAL_MS, true, { signal }).catch(() => false)) {
-    overviews = await observer.look()
+    overviews = withBusiestActors(...(await Promise.all([observer.look(), activity.look()])))
     if (json) for (const overview of overviews) print(printableJson(overview))
     else {
-      const text = overviews.map(formatOverview).join("\n\n\n")
+      const text = overviews.map((one) => formatOverview(one, options.all ? "all" : "brief")).join("\n\n\n")
       if (watch && process.stdout.isTTY) process.stdout.write(CLEAR_SCREEN)
       print(watch ? `${text}\n` : text)
     }
     if (!watch) break
   }
   throwIfUnhealthy(overviews)
+}
+
+function withBusiestActors(
+  overviews: ReadonlyArray<GroupOverview>,
+  { series }: Activity,
+): ReadonlyArray<GroupOverview> {
+  return overviews.map((overview, index) => ({ ...overview, busiestActors: series[index]?.busiestActors }))
 }
 
 function devGroupsOf({ dev }: Address, name: string | undefined): ReadonlyArray<string> {

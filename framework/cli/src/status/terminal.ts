@@ -10,7 +10,7 @@ import { formatTable, printable } from "../terminal.ts"
  * Formats the overview for a terminal. Strips control characters, because some of the text comes from
  * replicas and callers.
  */
-export function formatOverview(overview: GroupOverview): string {
+export function formatOverview(overview: GroupOverview, extent: "brief" | "all" = "brief"): string {
   const details = new Map(
     stuckNoticesOf(overview).map(({ found, stack, remedy }) => [
       found,
@@ -23,7 +23,12 @@ export function formatOverview(overview: GroupOverview): string {
     summaryFiguresOf(overview)
       .map(([name, value]) => `${name}: ${value}`)
       .join("   "),
-    ...statusTablesOf(overview).flatMap((table) => [""].concat(formatTable(table))),
+    ...statusTablesOf(overview, extent).flatMap((table) =>
+      [""].concat(
+        formatTable(table),
+        table.omission === undefined ? [] : `${table.omission} Add --all for the others.`,
+      ),
+    ),
   ]
     .map((line) => printable(line.replaceAll(/\p{Cc}/gu, " ")))
     .join("\n")

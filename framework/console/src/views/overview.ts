@@ -11,9 +11,9 @@ import {
 } from "@lockstep/operator/readers"
 import { formatCountOf } from "@lockstep/operator/text"
 import { renderCharts } from "../chart.ts"
-import { badge, card, code, facts, link, live, remark, stackTrace, table } from "../components.ts"
+import { badge, card, code, facts, link, live, remark, stackTrace, table, actorLink } from "../components.ts"
 import type { View } from "../layout.ts"
-import type { Query } from "../links.ts"
+import { type Query, linkTo } from "../links.ts"
 import { type Content, type Markup, markup } from "../markup.ts"
 import { selectGroup, type Sources } from "../sources.ts"
 import { evidenceTable } from "./dissents.ts"
@@ -29,14 +29,19 @@ export async function overviewView(sources: Sources, query: Query): Promise<View
   ])
   const overview = selectGroup(groups, query["group"])
   const { group, health } = overview
-  const points = activity?.series.find((series) => series.group === group)?.points ?? []
+  const { points = [], busiestActors } = activity?.series.find((series) => series.group === group) ?? {}
   return {
     section: "Overview",
     title: `${group}: ${health}`,
     heading: group,
     lead: "Replica group",
     group,
-    body: renderOverview(overview, points, evidence?.find((list) => list.group === group)?.dissents),
+    body: renderOverview(
+      { ...overview, busiestActors },
+      points,
+      evidence?.find((list) => list.group === group)?.dissents,
+      query["rows"] === "all" ? "all" : "brief",
+    ),
   }
 }
 
@@ -45,6 +50,7 @@ export function renderOverview(
   overview: GroupOverview,
   points: ReadonlyArray<SeriesPoint>,
   kept: DissentList["dissents"] = [],
+  extent: "brief" | "all" = "brief",
 ): Markup {
   const { problems, health, timeMs } = overview
   const notices = new Map(stuckNoticesOf(overview).map((notice) => [notice.found, notice]))
@@ -59,22 +65,29 @@ export function renderOverview(
     items.length > 0 && markup`<ul id="problems" class="notice ${tone}" aria-label="Problems">${items}</ul>`,
     facts(summaryFiguresOf(overview), "figures"),
     renderCharts(points, timeMs),
-    statusTablesOf(overview).map((one) =>
+    statusTablesOf(overview, extent).map((one) =>
       // The table has only the votes that this process has seen.
       one.title === "Dissents" && one.rows.length === 0 && kept.length > 0
         ? card(one.title, evidenceTable(overview.group, kept.slice(0, KEPT_DISSENTS_MAX)), details[one.title])
-        : cardOf(one, details[one.title]),
+        : cardOf(one, overview.group, details[one.title]),
     ),
   ])
 }
 
-function cardOf({ title, columns, rows, empty }: StatusTable, aside: Content): Markup {
+function cardOf(
+  { title, columns, rows, empty, omission }: StatusTable,
+  group: string,
+  aside: Content,
+): Markup {
   const cells = rows.map((row) => ({ cells: row.map(cellOf) }))
-  return card(title, rows.length === 0 ? remark(empty) : table(title, columns, cells), aside)
+  const rest =
+    omission !== undefined && remark([omission, " ", link(linkTo("/", { group, rows: "all" }), "Show all")])
+  return card(title, rows.length === 0 ? remark(empty) : [table(title, columns, cells), rest], aside)
 }
 
 function cellOf(cell: TableCell): Content {
   if (typeof cell === "string") return cell
+  if (cell.actor !== undefined) return actorLink(cell.actor)
   return cell.tone === "code" ? code(cell.text) : badge(cell.text, cell.tone)
 }
 

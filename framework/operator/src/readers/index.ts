@@ -51,6 +51,15 @@ export {
   type RunDetails,
   runFilterOf,
 } from "./outbox/run-listing.ts"
+export { loadBetween } from "./status/load.ts"
+export {
+  describeReplicasWithoutTags,
+  formatSpread,
+  partitionsOfVoter,
+  partitionsToMoveOf,
+  placementProblemsOf,
+} from "./status/placement.ts"
+export { partitionProblems } from "./status/health.ts"
 export { describeStall, fullLimitsOf, summariseMessaging } from "./status/messaging.ts"
 export { type GroupOverview, type GroupsObserver, observeGroups } from "./status/observer.ts"
 export {

@@ -22,3 +22,36 @@ export function formatCountOf(count: number, noun: string): string {
 export function compareNames(a: string, b: string): number {
   return a.localeCompare(b, "en", { numeric: true })
 }
+
+/** Lists numbers in ascending order, such as "0–3, 7". */
+export function formatRanges(numbers: ReadonlyArray<number>): string {
+  const sorted = [...new Set(numbers)].toSorted((a, b) => a - b)
+  const lasts = sorted.filter((number, i) => sorted[i + 1] !== number + 1)
+  const firsts = sorted.filter((number, i) => sorted[i - 1] !== number - 1)
+  return firsts.map((first, i) => (first === lasts[i] ? first : `${first}–${lasts[i]}`)).join(", ")
+}
+
+export function formatPercent(share: number | undefined): string {
+  return share === undefined ? UNKNOWN_CELL : `${Math.round(100 * share)}%`
+}
+
+export function sumOf(numbers: ReadonlyArray<number>): number {
+  return numbers.reduce((sum, number) => sum + number, 0)
+}
+
+const PARTITION_NUMBER = /(?<=\bpartition )\d+/
+
+/** Merges three or more findings that differ only in their partition, because one fault may affect hundreds. */
+export function mergeAcrossPartitions<Finding extends { readonly found: string }>(
+  findings: ReadonlyArray<Finding>,
+): ReadonlyArray<Finding> {
+  const alike = Map.groupBy(findings, ({ found }) => found.replace(PARTITION_NUMBER, ""))
+  return [...alike.values()].flatMap((same) => {
+    const [first, ...others] = same
+    const numbers = others.flatMap(({ found }) => PARTITION_NUMBER.exec(found)?.map(Number) ?? [])
+    if (first === undefined || numbers.length < 2) return same
+    return Object.assign({}, first, {
+      found: `${first.found} (likewise partitions ${formatRanges(numbers)})`,
+    })
+  })
+}

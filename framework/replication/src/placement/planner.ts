@@ -64,7 +64,7 @@ export function planPlacement(
 }
 
 /** Returns the number of a partition's voters in its fullest zone, if they are spread as widely as possible. */
-function zoneShareOf(pool: ReadonlyArray<PoolMember>, voters: number): number {
+export function zoneShareOf(pool: ReadonlyArray<PoolMember>, voters: number): number {
   const hostCounts = Array.from(
     Map.groupBy(pool, ({ zone }) => zone).values(),
     (members) => new Set(members.map(({ host }) => host)).size,

@@ -24,7 +24,7 @@ export function serveActivity(
     return {
       isWithheld,
       ...recorder.report(typeof sinceMs === "number" ? sinceMs : 0),
-      ...(isWithheld && { calls: [], errors: [] }),
+      ...(isWithheld && { calls: [], errors: [], actors: [] }),
     }
   })
   return recorder

@@ -69,6 +69,7 @@ export function replicaReportOf(
     live: host.live,
     caughtUp: host.caughtUp,
     clockMs: Date.now(),
+    usage: processUsage(),
     disk: dataDir === undefined ? undefined : diskOf(dataDir),
     drainMs: drainMs ?? DEFAULT_CLIENT_LIMITS.deadlineMs,
     partitions: host.status.map((status, index) =>
@@ -85,6 +86,11 @@ function workflowVersionsOf({ type, members }: ActorDefinition): ReadonlyArray<r
   return [...members.values()].flatMap(({ name, workflow }) =>
     workflow === undefined ? [] : [[`${type}.${name}`, workflow.version] as const],
   )
+}
+
+function processUsage(): NonNullable<ReplicaReport["usage"]> {
+  const { user, system } = process.cpuUsage()
+  return { cpuMs: Math.round((user + system) / 1000), memoryBytes: process.memoryUsage.rss() }
 }
 
 function diskOf(folder: string): ReplicaReport["disk"] {

@@ -9,12 +9,23 @@ export interface ActivityReport {
   readonly clockMs: number
   /** True if all replicas execute, and so report, the same calls. */
   readonly isShared: boolean
-  /** True if `calls` and `errors` are withheld, because the query lacks the operator's proof. */
+  /** True if `calls`, `errors` and `actors` are withheld, because the query lacks the operator's proof. */
   readonly isWithheld: boolean
   readonly calls: ReadonlyArray<ExecutedCall>
   readonly errors: ReadonlyArray<ThrownError>
+  /** The replica's busiest actors. Absent before 0.2.0. */
+  readonly actors?: ReadonlyArray<BusyActor> | undefined
   /** A later report replaces a second that has changed. */
   readonly seconds: ReadonlyArray<ActivitySecond>
+}
+
+/** @internal An actor with a large share of a replica's recent calls, messages and timers. */
+export interface BusyActor {
+  readonly partition: number
+  readonly type: string
+  readonly key: string
+  /** An estimate from a sample. */
+  readonly callsPerSecond: number
 }
 
 /** @internal Identifies an execution. Replicas that execute the same log entry give it the same `id`. */
@@ -52,6 +63,8 @@ export interface ActivitySecond {
   /** Seconds since the Unix epoch. */
   readonly second: number
   readonly calls: number
+  /** Divides `calls` among the partitions. Absent before 0.2.0. */
+  readonly partitions?: ReadonlyArray<readonly [partition: number, calls: number]> | undefined
   /** False if the sample holds every call. */
   readonly isSampled: boolean
   readonly failed: number
@@ -65,3 +78,5 @@ export const ACTIVITY_SECONDS_MAX = 300
 export const RECENT_CALLS_MAX = 200
 /** @internal The number of errors that a replica keeps. */
 export const RECENT_ERRORS_MAX = 50
+/** @internal The number of actors that are listed as the busiest. */
+export const BUSIEST_ACTORS_MAX = 5

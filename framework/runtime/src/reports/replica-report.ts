@@ -58,6 +58,8 @@ export interface ReplicaReport {
   readonly caughtUp: boolean
   /** The replica's wall clock, in milliseconds since the Unix epoch. */
   readonly clockMs: number
+  /** The CPU time and the resident memory of the replica's process, for all its groups. Absent before 0.2.0. */
+  readonly usage?: { readonly cpuMs: number; readonly memoryBytes: number }
   /** Free and total space of the file system that holds `dataDir`. Undefined without a `dataDir`. */
   readonly disk: { readonly freeBytes: number; readonly totalBytes: number } | undefined
   /**

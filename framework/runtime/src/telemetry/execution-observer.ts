@@ -69,8 +69,11 @@ export class ExecutionObserver implements CommandObserver {
     return this.#activity.isWatched
   }
 
-  count(member: string, orderedMs: number | undefined): boolean {
-    return !isBuiltIn(member) && this.#activity.count(orderedMs ?? Date.now())
+  count(type: string, key: string, member: string, orderedMs: number | undefined): boolean {
+    if (isBuiltIn(member)) return false
+    const { partition } = this.#options.place
+    this.#activity.actors.count(partition, type, key)
+    return this.#activity.count(orderedMs ?? Date.now(), partition)
   }
 
   begin(command: TracedCommand): CommandTraceHandle {

@@ -36,8 +36,29 @@ describe("the recorder of a replica's activity", () => {
     const { calls, seconds, clockMs } = recorder.report(0)
     expect(calls).toHaveLength(200)
     expect(seconds).toEqual([
-      { second: 1000, calls: 20_000, isSampled: true, failed: 0, latencies: [[2, 1000]] },
+      {
+        second: 1000,
+        calls: 20_000,
+        partitions: [[0, 20_000]],
+        isSampled: true,
+        failed: 0,
+        latencies: [[2, 1000]],
+      },
     ])
     expect(recorder.report(clockMs)).toMatchObject({ calls: [], seconds: [] })
   })
+})
+
+it("finds a busy actor wherever its calls are in a batch, names none by chance, and forgets it", () => {
+  const recorder = new ActivityRecorder({ isAlwaysWatched: true, isShared: false })
+  for (let i = 0; i < 1_000_000; i++) recorder.actors.count(3, "T", i % 100 >= 60 ? "hot" : `k${i}`)
+  vi.advanceTimersByTime(2000)
+  const { actors = [] } = recorder.report(0)
+  expect(actors).toMatchObject([{ partition: 3, type: "T", key: "hot" }])
+  expect(Math.abs((actors[0]?.callsPerSecond ?? 0) - 200_000)).toBeLessThan(90_000) // six standard deviations
+  for (let i = 0; i < 2; i++) {
+    vi.advanceTimersByTime(5000)
+    recorder.report(0)
+  }
+  expect(recorder.report(0).actors).toEqual([])
 })

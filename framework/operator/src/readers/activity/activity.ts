@@ -1,5 +1,5 @@
 // The data that the console shows about calls. All of it is plain JSON. Times are Unix epoch milliseconds.
-import type { ExecutedCall, ThrownError } from "@lockstep/runtime"
+import type { ExecutedCall, ThrownError, BusyActor } from "@lockstep/runtime"
 
 /** Supplies recent calls, errors and figures: from the replicas of a deployment, or from `lockstep dev`. */
 export interface ActivitySource {
@@ -38,6 +38,8 @@ export interface GroupSeries {
   readonly group: string
   /** Oldest first, about one for each second of the last five minutes in which somebody looked. */
   readonly points: ReadonlyArray<SeriesPoint>
+  /** The actors with the most calls in the last seconds, busiest first. */
+  readonly busiestActors: ReadonlyArray<BusyActor>
 }
 
 export interface SeriesPoint {

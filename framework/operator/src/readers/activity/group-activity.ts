@@ -4,8 +4,11 @@ import {
   type ActivitySecond,
   RECENT_CALLS_MAX,
   RECENT_ERRORS_MAX,
+  BUSIEST_ACTORS_MAX,
+  type BusyActor,
 } from "@lockstep/runtime"
 import type { GroupSeries, RecentCall, RecentError, SeriesPoint } from "./activity.ts"
+import { sumOf } from "../../text/figures.ts"
 
 /** Merges the reports of one group's replicas. The result outlives the replicas' restarts. */
 export class GroupActivity {
@@ -14,6 +17,7 @@ export class GroupActivity {
   readonly #errors = new Map<string, RecentError>()
   /** For each second, the latest figures of each replica. */
   readonly #seconds = new Map<number, Map<string, ActivitySecond>>()
+  #busiestActors: ReadonlyArray<BusyActor> = []
   #isShared = false
 
   constructor(group: string) {
@@ -49,6 +53,22 @@ export class GroupActivity {
     for (const second of newestFirst.slice(ACTIVITY_SECONDS_MAX + 1)) this.#seconds.delete(second)
   }
 
+  /** Replaces the busiest actors with those that the replicas have listed in one poll. */
+  setActors(listed: ReadonlyArray<BusyActor>): void {
+    const busiestFirst = listed.toSorted((a, b) => b.callsPerSecond - a.callsPerSecond)
+    const merged: Array<BusyActor> = []
+    for (const same of Map.groupBy(busiestFirst, ({ type, key }) => `${type}\0${key}`).values()) {
+      // The median, because a replica that catches up executes faster than the calls arrive.
+      const median = same[Math.floor(same.length / 2)]
+      const total = sumOf(same.map(({ callsPerSecond }) => callsPerSecond))
+      if (median !== undefined)
+        merged.push({ ...median, callsPerSecond: Math.ceil(this.#isShared ? median.callsPerSecond : total) })
+    }
+    this.#busiestActors = merged
+      .toSorted((a, b) => b.callsPerSecond - a.callsPerSecond)
+      .slice(0, BUSIEST_ACTORS_MAX)
+  }
+
   get calls(): ReadonlyArray<RecentCall> {
     return newestFirstOf([...this.#calls.values()].toReversed())
   }
@@ -63,7 +83,7 @@ export class GroupActivity {
     const points = ended.map(([second, byReplica]) =>
       pointOf(second, [...byReplica.values()], this.#isShared),
     )
-    return { group: this.group, points }
+    return { group: this.group, points, busiestActors: this.#busiestActors }
   }
 
   /** Whether the replicas have left calls out of their samples in the last minute. */
@@ -83,28 +103,35 @@ export function newestFirstOf<Item extends { readonly timeMs: number }>(
 
 function pointOf(second: number, replicas: ReadonlyArray<ActivitySecond>, isShared: boolean): SeriesPoint {
   const counts = replicas.map(({ calls }) => calls)
-  const callsPerSecond = isShared ? Math.max(...counts) : sumOf(counts)
+  const callsPerSecond = isShared ? Math.max(...counts, distinctCallsOf(replicas)) : sumOf(counts)
   // A sampled call stands for the calls that its replica has left out.
   const weighted = replicas.map(({ calls, failed, latencies, isSampled }) => {
     const weight = isSampled ? calls / Math.max(1, sumOf(latencies.map(([, count]) => count))) : 1
     return { failed: failed * weight, bins: latencies.map(([ms, count]) => [ms, count * weight] as const) }
   })
   const failures = weighted.map(({ failed }) => failed)
+  const failedShare = sumOf(failures) / Math.max(1, sumOf(counts))
   const bins = weighted.flatMap((one) => one.bins).toSorted(([a], [b]) => a - b)
   const at = (share: number): number => percentileOf(bins, share)
   return {
     timeMs: (second + 1) * 1000,
     callsPerSecond,
-    errorsPerSecond: Math.round(isShared ? Math.max(...failures) : sumOf(failures)),
+    errorsPerSecond: Math.round(
+      isShared ? Math.max(...failures, failedShare * callsPerSecond) : sumOf(failures),
+    ),
     latencyMs: bins.length === 0 ? undefined : { p50: at(0.5), p95: at(0.95), p99: at(0.99) },
   }
+}
+
+/** Counts each partition's calls once, however many replicas have executed them. */
+function distinctCallsOf(replicas: ReadonlyArray<ActivitySecond>): number {
+  const most = new Map<number, number>()
+  for (const [partition, calls] of replicas.flatMap(({ partitions = [] }) => partitions))
+    most.set(partition, Math.max(calls, most.get(partition) ?? 0))
+  return sumOf([...most.values()])
 }
 
 function percentileOf(sortedBins: ActivitySecond["latencies"], share: number): number {
   let left = share * sumOf(sortedBins.map(([, count]) => count))
   return sortedBins.find(([, count]) => (left -= count) <= 0)?.[0] ?? 0
-}
-
-function sumOf(numbers: ReadonlyArray<number>): number {
-  return numbers.reduce((sum, number) => sum + number, 0)
 }

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { GroupName } from "@lockstep/core"
+import { GroupName, PARTITIONS_MAX } from "@lockstep/core"
 import { type Connection, describeGroup, type GroupDescriptor, openConnection } from "@lockstep/nats"
 import {
   ACTIVITY,
@@ -10,6 +10,7 @@ import {
   mapAnswers,
   RECENT_CALLS_MAX,
   RECENT_ERRORS_MAX,
+  BUSIEST_ACTORS_MAX,
 } from "@lockstep/runtime"
 import * as z from "zod"
 import { errorMessageOf } from "../../text/failure.ts"
@@ -135,6 +136,7 @@ export class ActivityPoller {
       this.activity.add(replica, report)
       this.#isWithheld = report.isWithheld
     }
+    this.activity.setActors([...reports.values()].flatMap(({ actors = [] }) => actors))
     return Object.fromEntries(mapAnswers(reports, ({ isWithheld, clockMs }) => (isWithheld ? 0 : clockMs)))
   }
 }
@@ -167,11 +169,19 @@ const ReportSchema = z.object({
     }),
   ),
   errors: z.array(z.object({ ...identity, stack: z.string() })),
+  actors: z
+    .array(z.object({ partition: count, type: z.string(), key: z.string(), callsPerSecond: count }))
+    .max(BUSIEST_ACTORS_MAX)
+    .optional(),
   seconds: z
     .array(
       z.object({
         second: z.int().min(0).max(8e12),
         calls: count,
+        partitions: z
+          .array(z.tuple([count, count]))
+          .max(PARTITIONS_MAX)
+          .optional(),
         isSampled: z.boolean(),
         failed: count,
         latencies: z.array(z.tuple([count, count])).max(1000),

@@ -1,9 +1,11 @@
 import { SURGE_REPLICA } from "@lockstep/core"
-import type { PartitionReport } from "@lockstep/runtime"
+import { type PartitionReport, partitionReportIn } from "@lockstep/runtime"
 import type { Dissent } from "./dissents.ts"
 import { describeQuarantines, describeStuckCall, type StuckCall, stuckCallsOf } from "./stuck.ts"
 import type { LogState } from "./survey-logs.ts"
 import type { GroupStatusSnapshot, ReplicaReportWithClockSkew } from "./survey.ts"
+import { describeReplicasWithoutTags, placementProblemsOf } from "./placement.ts"
+import { mergeAcrossPartitions } from "../../text/figures.ts"
 
 /** The unhealthy states of a group, from most to least severe. */
 const SEVERITIES = ["diverged", "down", "degraded"] as const
@@ -26,7 +28,7 @@ const DIVERGENCES: ReadonlySet<string> = new Set(["state-diverged", "log-forked"
  * The group is reported as degraded once a log has reached this fraction of its maximum size. Automatic
  * truncation starts at 0.5, so a log should not normally get this full.
  */
-const LOG_USED_WARNING = 0.75
+export const LOG_USED_WARNING = 0.75
 
 /** Returns the group's overall health and the problems that determine it, most severe first. */
 export function assessHealth(
@@ -42,6 +44,9 @@ export function assessHealth(
       degraded(`${name} does not respond${name === SURGE_REPLICA ? SURGE_ADVICE : ""}`),
     ),
     ...survey.replicas.flatMap((replica) => [...replicaProblems(replica)]),
+    ...[...placementProblemsOf(survey), ...describeReplicasWithoutTags(survey)].map(({ found, remedy }) =>
+      degraded(`${found}: ${remedy}`),
+    ),
     ...survey.logs.flatMap((log) => [...logProblems(log)]),
     ...describeQuarantines(survey).map(({ found }) => degraded(found)),
   ]
@@ -50,7 +55,11 @@ export function assessHealth(
     all.push({ health: "diverged", text: `replicas returned different results for entry ${recent.seq}` })
   if (survey.replicas.length === 0) all.push({ health: "down", text: "no replica responds" })
   const sorted = SEVERITIES.flatMap((trouble) => all.filter(({ health }) => health === trouble))
-  return { health: sorted[0]?.health ?? "healthy", problems: [...new Set(sorted.map(({ text }) => text))] }
+  const distinct = Array.from(new Set(sorted.map(({ text }) => text)), (found) => ({ found }))
+  return {
+    health: sorted[0]?.health ?? "healthy",
+    problems: mergeAcrossPartitions(distinct).map(({ found }) => found),
+  }
 }
 
 /** Returns a short label for why a replica is not serving a partition, or undefined if it is serving. */
@@ -64,26 +73,26 @@ export function notServingReasonOf(report: PartitionReport): string | undefined 
 }
 
 /** A partition is down if too few of its responding voters are free to execute. */
-function stuckProblemOf({ replicas, rosters }: GroupStatusSnapshot, call: StuckCall): HealthProblem {
-  const free = (rosters[call.partition]?.voters ?? []).filter((voter) =>
-    replicas.some(
-      ({ replica, partitions }) => replica === voter && partitions[call.partition]?.stuck === undefined,
-    ),
-  )
-  const isDown = free.length < (replicas[0]?.mode.quorum ?? 1)
+function stuckProblemOf(survey: GroupStatusSnapshot, call: StuckCall): HealthProblem {
+  const free = voterReportsOf(survey, call.partition).filter(({ stuck }) => stuck === undefined)
+  const isDown = free.length < (survey.replicas[0]?.mode.quorum ?? 1)
   return { health: isDown ? "down" : "degraded", text: describeStuckCall(call).found }
 }
 
-function* partitionProblems(
+/** Returns what the responding voters of a partition report about it. */
+export function voterReportsOf(
   { replicas, rosters }: GroupStatusSnapshot,
   partition: number,
-): Generator<HealthProblem> {
-  const mode = replicas[0]?.mode
-  const voters = replicas.flatMap(({ replica, partitions: { [partition]: report } }) =>
-    report !== undefined && rosters[partition]?.voters.some((voter) => voter === replica)
-      ? [{ ...report, replica }]
-      : [],
-  )
+): ReadonlyArray<PartitionReport & { readonly replica: string }> {
+  return replicas.flatMap(({ replica, partitions }) => {
+    const isVoter = rosters[partition]?.voters.some((voter) => voter === replica) === true
+    const report = isVoter ? partitionReportIn({ partitions }, partition) : undefined
+    return report === undefined ? [] : [{ ...report, replica }]
+  })
+}
+
+export function* partitionProblems(survey: GroupStatusSnapshot, partition: number): Generator<HealthProblem> {
+  const [mode, voters] = [survey.replicas[0]?.mode, voterReportsOf(survey, partition)]
   const able = voters.filter((report) => report.halted === undefined && !report.onProbation)
   if (mode?.decides === "primary" && !able.some(({ replica, term }) => term?.primary === replica))
     yield { health: "down", text: `partition ${partition} has no responding primary` }

@@ -1,5 +1,5 @@
 import { formatAddress } from "@lockstep/replication"
-import type { ReplicaReport } from "@lockstep/runtime"
+import { type ReplicaReport, partitionReportIn } from "@lockstep/runtime"
 import { type AgreedOutbox, agreeOnOutbox } from "../outbox/agreement.ts"
 import { formatBytes, formatCountOf } from "../../text/figures.ts"
 import type { HealthProblem } from "./health.ts"
@@ -24,9 +24,10 @@ export function summariseMessaging({
     const members = replicas.filter(({ replica }) => voters.some((voter) => voter === replica))
     const { decides, quorum } = commonModeOf(members)
     const reports = members
-      .flatMap(({ replica, partitions }) =>
-        partitions[partition] ? { replica, own: partitions[partition] } : [],
-      )
+      .flatMap((report) => {
+        const own = partitionReportIn(report, partition)
+        return own ? { replica: report.replica, own } : []
+      })
       .filter(({ own }) => own.halted === undefined && !own.onProbation && own.caughtUp)
       .filter(({ own }) => decides === "votes" || own.term?.isPrimary === true)
       .toSorted((a, b) => (b.own.term?.term ?? 0) - (a.own.term?.term ?? 0))

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { openConnection, UnknownGroup } from "@lockstep/nats"
+import { type BusyActor } from "@lockstep/runtime"
 import { errorMessageOf } from "../../text/failure.ts"
 import { type Dissent, VoteDisagreementMonitor } from "./dissents.ts"
 import {
@@ -10,12 +11,16 @@ import {
 } from "./survey.ts"
 import { type MessagingSummary, messagingProblemsOf, summariseMessaging } from "./messaging.ts"
 import { type HealthProblem, type HealthAssessment, assessHealth } from "./health.ts"
+import { type GroupLoad, loadBetween, totalRateOf } from "./load.ts"
 
 /** The data shown by `lockstep status` and the console. */
 export interface GroupOverview extends GroupStatusSnapshot, HealthAssessment {
   readonly timeMs: number
   /** Rate of executed calls since the previous poll. */
   readonly callsPerSecond: number | undefined
+  readonly load?: GroupLoad
+  /** The observer leaves this to those who also watch the group's activity. */
+  readonly busiestActors?: ReadonlyArray<BusyActor> | undefined
   /**
    * Recent calls for which replicas returned different results. The observer finds these calls by listening
    * to the replicas' votes, starting at its first poll. Undefined if the group's replication mode does not
@@ -83,19 +88,21 @@ export async function observeGroup(options: GroupStatusQueryOptions): Promise<Gr
         const replies = await requestReplicaReports(connection, group, expected, options.patienceMs)
         const health = replies.replicas[0]?.mode.usesLog === false ? "degraded" : "down"
         known.push({ health, text: `the log cannot be read: ${errorMessageOf(cause)}` })
-        return { group, rosters: last?.rosters ?? [], logs: [], ...replies }
+        const { rosters = [], placement } = last ?? {}
+        return { group, ...(placement && { placement }), rosters, logs: [], ...replies }
       },
     )
     if (known.length === 0 && survey.replicas.some(({ mode }) => mode.decides === "votes"))
       dissentMonitor ??= new VoteDisagreementMonitor(connection, survey)
     const dissents = mayReadVotes ? await dissentMonitor?.latest() : undefined
-    const callsPerSecond = last && rateOf(last, survey)
+    const load = loadBetween(last?.replicas ?? [], survey.replicas)
     const messaging = summariseMessaging(survey)
     known.push(...messaging.flatMap(messagingProblemsOf))
     return (last = {
       timeMs: Date.now(),
       ...assessHealth(survey, dissents ?? [], known),
-      callsPerSecond,
+      callsPerSecond: load.partitions.length === 0 ? undefined : totalRateOf(load.partitions),
+      load,
       ...survey,
       dissents,
       ...(messaging.length > 0 && { messaging }),
@@ -106,24 +113,4 @@ export async function observeGroup(options: GroupStatusQueryOptions): Promise<Gr
     look: () => (inFlight ??= look().finally(() => (inFlight = undefined))),
     [Symbol.asyncDispose]: () => connection.close(),
   }
-}
-
-/**
- * Returns the group's calls per second between two status snapshots. In modes with voting, every replica
- * executes every call, so the highest per-replica rate is used. In other modes the per-replica rates are
- * summed. Replicas that are still replaying the log are ignored.
- */
-function rateOf(before: GroupStatusSnapshot, now: GroupStatusSnapshot): number | undefined {
-  const rates = now.replicas.flatMap(({ replica, clockMs, caughtUp, partitions }) => {
-    const then = before.replicas.find((other) => other.replica === replica)
-    if (then === undefined || !then.caughtUp || !caughtUp || clockMs <= then.clockMs) return []
-    const calls = sum(partitions.map(({ executed }, i) => executed - (then.partitions[i]?.executed ?? 0)))
-    return calls < 0 ? [] : [(1000 * calls) / (clockMs - then.clockMs)]
-  })
-  if (rates.length === 0) return undefined
-  return Math.round(now.replicas[0]?.mode.decides === "votes" ? Math.max(...rates) : sum(rates))
-}
-
-function sum(numbers: ReadonlyArray<number>): number {
-  return numbers.reduce((a, b) => a + b, 0)
 }

@@ -2,6 +2,7 @@ import { GroupName, type Roster } from "@lockstep/core"
 import { type Connection, type ConnectionOptions, describeGroup, openConnection } from "@lockstep/nats"
 import { ask, type ReplicaReport, STATUS } from "@lockstep/runtime"
 import * as z from "zod"
+import { type PoolMember } from "@lockstep/replication"
 import { MessagingReportSchema } from "../outbox/answers.ts"
 import { type LogState, readLogs } from "./survey-logs.ts"
 import { compareNames } from "../../text/figures.ts"
@@ -12,6 +13,8 @@ export interface GroupStatusQueryOptions extends Omit<ConnectionOptions, "name">
   readonly group: string
   /** Replicas to wait for, in addition to those in the rosters. */
   readonly expected?: ReadonlyArray<string>
+  /** The hosts and zones of the replicas that should host partitions. */
+  readonly pool?: ReadonlyArray<PoolMember>
   /** How long to wait for the replicas' replies, and for a trailing copy of a log. Default: 2000 ms. */
   readonly patienceMs?: number
 }
@@ -23,6 +26,8 @@ export interface GroupStatusSnapshot {
   readonly signed?: boolean
   /** Present if the group places actors by the tags of their keys. */
   readonly tags?: boolean
+  /** Present if each replica hosts only the partitions whose rosters list it. `pool` is that of the query. */
+  readonly placement?: { readonly voters: number; readonly pool: ReadonlyArray<PoolMember> }
   /** The membership (voters and standbys) of each partition, indexed by partition number. */
   readonly rosters: ReadonlyArray<Roster>
   /** Reports of the replicas that replied, sorted by name. */
@@ -55,10 +60,11 @@ export async function collectGroupStatus(
   {
     group,
     expected = [],
+    pool = [],
     patienceMs = PATIENCE_MS,
-  }: Pick<GroupStatusQueryOptions, "group" | "expected" | "patienceMs">,
+  }: Pick<GroupStatusQueryOptions, "group" | "expected" | "pool" | "patienceMs">,
 ): Promise<GroupStatusSnapshot> {
-  const { rosters, tags, authority } = await describeGroup(connection, GroupName(group))
+  const { rosters, tags, placement, authority } = await describeGroup(connection, GroupName(group))
   // read the logs before the replicas, so that entries appended in between do not count as lag
   const logs = await readLogs(connection, { group, partitions: rosters.length }, patienceMs)
   const names = [...expected, ...rosters.flatMap(({ voters, standbys }) => [...voters, ...standbys])]
@@ -67,6 +73,7 @@ export async function collectGroupStatus(
     group,
     signed,
     ...(tags && { tags }),
+    ...(placement && { placement: { voters: placement.voters, pool } }),
     rosters,
     logs,
     ...(await requestReplicaReports(connection, group, names, patienceMs)),
@@ -115,6 +122,7 @@ const ReplicaReportSchema = z.looseObject({
   mode: z.looseObject({ kind: z.string(), quorum: z.int().positive() }),
   clockMs: z.number(),
   drainMs: z.number(),
+  usage: z.object({ cpuMs: z.number(), memoryBytes: z.number() }).optional(),
   disk: z.object({ freeBytes: z.number(), totalBytes: z.number() }).optional(),
   forbiddenChannels: z.array(z.string()).optional(),
   partitions: z.array(

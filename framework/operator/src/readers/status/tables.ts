@@ -1,9 +1,18 @@
-import type { PartitionReport, ReplicaReport } from "@lockstep/runtime"
+import { type PartitionReport, type ReplicaReport, partitionReportIn } from "@lockstep/runtime"
 import type { GroupOverview } from "./observer.ts"
 import type { ReplicaReportWithClockSkew } from "./survey.ts"
-import { compareNames, formatBytes, formatCount, UNKNOWN_CELL } from "../../text/figures.ts"
-import { notServingReasonOf } from "./health.ts"
+import {
+  compareNames,
+  formatBytes,
+  formatCount,
+  UNKNOWN_CELL,
+  formatPercent,
+  formatRanges,
+  sumOf,
+} from "../../text/figures.ts"
+import { notServingReasonOf, LOG_USED_WARNING, partitionProblems, voterReportsOf } from "./health.ts"
 import { fullLimitsOf } from "./messaging.ts"
+import { formatSpread, partitionsOfVoter, placementProblemsOf } from "./placement.ts"
 
 /** A table that both the terminal output and the console display. */
 export interface StatusTable {
@@ -12,54 +21,226 @@ export interface StatusTable {
   readonly rows: ReadonlyArray<ReadonlyArray<TableCell>>
   /** Text to show if there are no rows. */
   readonly empty: string
+  /** Says which rows are left out, if any. */
+  readonly omission?: string
 }
 
-export type TableCell = string | { readonly text: string; readonly tone: "good" | "bad" | "code" }
+export type TableCell =
+  | string
+  | {
+      readonly text: string
+      readonly tone: "good" | "bad" | "code"
+      /** The actor that the text names. */
+      readonly actor?: { readonly type: string; readonly key: string }
+    }
 
-export function statusTablesOf(overview: GroupOverview): ReadonlyArray<StatusTable> {
-  const doVote = overview.dissents !== undefined || overview.replicas[0]?.mode.decides === "votes"
-  return [
-    replicaTable(overview),
+/** The rows that a brief table keeps, if it has one for each partition or for each replica of a placed group. */
+const PARTITION_ROWS_MAX = 8
+const REPLICA_ROWS_MAX = 32
+const RANGES_LENGTH_MAX = 32
+
+export function statusTablesOf(
+  overview: GroupOverview,
+  extent: "brief" | "all" = "brief",
+): ReadonlyArray<StatusTable> {
+  const { placement, load, dissents, replicas } = overview
+  const doVote = dissents !== undefined || replicas[0]?.mode.decides === "votes"
+  const isBrief = placement !== undefined && extent === "brief"
+  const busiestReplicas = load?.replicas.map(({ replica }) => replica) ?? []
+  const busiestPartitions = load?.partitions.map(({ partition }) => String(partition)) ?? []
+  const partitionTables = [
+    ...(placement === undefined ? [] : [partitionTable(overview)]),
     logTable(overview),
     ...messageTables(overview),
     ...runTables(overview),
+  ]
+  const first = placement === undefined ? replicaTable(overview) : poolTable(overview)
+  return [
+    isBrief ? abridge(first, busiestReplicas, REPLICA_ROWS_MAX) : first,
+    ...actorTables(overview),
+    ...partitionTables.map((one) => (isBrief ? abridge(one, busiestPartitions, PARTITION_ROWS_MAX) : one)),
     ...rateLimitTables(overview),
     ...(doVote ? [dissentTable(overview)] : []),
   ]
 }
 
 /** Returns the summary figures shown above the tables. */
-export function summaryFiguresOf({
-  replicas,
-  silent,
-  callsPerSecond,
-}: GroupOverview): ReadonlyArray<readonly [name: string, value: string]> {
-  return [
+export function summaryFiguresOf(
+  overview: GroupOverview,
+): ReadonlyArray<readonly [name: string, value: string]> {
+  const { replicas, silent, callsPerSecond, placement, rosters } = overview
+  const figures: Array<readonly [string, string]> = [
     ["Mode", replicas[0]?.mode.kind ?? UNKNOWN_CELL],
     ["Replicas responding", `${replicas.length} of ${replicas.length + silent.length}`],
     ["Calls per second", formatCount(callsPerSecond)],
   ]
+  if (placement !== undefined)
+    figures.push(
+      ["Partitions", formatCount(rosters.length)],
+      ["Partitions per replica", formatSpread(overview)],
+    )
+  return figures
 }
 
 export function cellTextOf(cell: TableCell = ""): string {
   return typeof cell === "string" ? cell : cell.text
 }
 
+/** Keeps the rows with a problem, the gravest first, and then the busiest. `busiest` lists the rows' first cells. */
+function abridge(table: StatusTable, busiest: ReadonlyArray<string>, rowsMax: number): StatusTable {
+  if (table.rows.length <= rowsMax) return table
+  const places = new Map(busiest.map((name, place) => [name, place]))
+  const ranked = table.rows
+    .map((row) => ({
+      row,
+      severity: Math.max(...row.map(severityOf)),
+      place: places.get(cellTextOf(row[0])) ?? places.size,
+    }))
+    .toSorted((a, b) => b.severity - a.severity || a.place - b.place)
+  const order = ranked[0]?.severity === 0 ? "the busiest" : "problems first, then the busiest"
+  return {
+    ...table,
+    rows: ranked.slice(0, rowsMax).map(({ row }) => row),
+    omission: `${rowsMax} of ${ranked.length} rows: ${order}.`,
+  }
+}
+
+function severityOf(cell: TableCell): number {
+  if (typeof cell === "string" || cell.tone !== "bad") return 0
+  return ["down", "diverged"].includes(cell.text) ? 2 : 1
+}
+
+/** Has one row for each replica of a placed group. */
+function poolTable(overview: GroupOverview): StatusTable {
+  const { replicas, silent, placement, load } = overview
+  const columns = [
+    "Replica",
+    "Zone",
+    "State",
+    "Calls/s",
+    "CPU",
+    "Memory",
+    "Actors",
+    "Build",
+    "Disk free",
+    "Partitions",
+  ]
+  const hasPrimaries = replicas[0]?.mode.decides === "primary"
+  const rowOf = (name: string): ReadonlyArray<TableCell> => {
+    const report = replicas.find(({ replica }) => replica === name)
+    const own = load?.replicas.find(({ replica }) => replica === name)
+    const partitions = partitionsOfVoter(overview, name)
+    const ranges = formatRanges(partitions)
+    return [
+      name,
+      placement?.pool.find((member) => member.name === name)?.zone ?? UNKNOWN_CELL,
+      stateCellOf(
+        report === undefined
+          ? "no reply"
+          : (report.partitions.map(notServingReasonOf).find(Boolean) ?? (report.live ? undefined : "failed")),
+      ),
+      formatCount(own?.callsPerSecond),
+      formatPercent(own?.cores),
+      report?.usage ? formatBytes(report.usage.memoryBytes) : UNKNOWN_CELL,
+      formatCount(report && sumOf(report.partitions.map(({ actors }) => actors))),
+      report ? { text: report.build, tone: "code" } : UNKNOWN_CELL,
+      report?.disk ? formatBytes(report.disk.freeBytes) : UNKNOWN_CELL,
+      `${partitions.length}${ranges === "" || ranges.length > RANGES_LENGTH_MAX ? "" : ` (${ranges})`}`,
+      ...(hasPrimaries
+        ? [formatCount(report?.partitions.filter(({ term }) => term?.primary === name).length)]
+        : []),
+    ]
+  }
+  const rows = [...replicas.map(({ replica }) => replica), ...silent].toSorted(compareNames).map(rowOf)
+  return {
+    title: "Replicas",
+    columns: hasPrimaries ? [...columns, "Primaries"] : columns,
+    rows,
+    empty: "No replica responds.",
+  }
+}
+
+/** Has one row for each partition of a placed group. Only a partition's own voters count for its state. */
+function partitionTable(overview: GroupOverview): StatusTable {
+  const [misplaced, [first]] = [[...placementProblemsOf(overview)], overview.replicas]
+  const rows = overview.rosters.map(({ voters, standbys }, partition): ReadonlyArray<TableCell> => {
+    const reports = voterReportsOf(overview, partition)
+    const ready = reports.filter(
+      (one) =>
+        notServingReasonOf(one) === undefined &&
+        one.term?.inSync.some((name) => name === one.replica) !== false,
+    )
+    const [outage] = partitionProblems(overview, partition)
+    const shortage = ready.length < voters.length ? `${ready.length} of ${voters.length} ready` : undefined
+    const isPrimary = (voter: string): boolean =>
+      reports.some(({ replica, term }) => replica === voter && term?.primary === voter)
+    const most = (figureOf: (report: PartitionReport) => number | undefined): string =>
+      reports.length === 0 ? UNKNOWN_CELL : formatCount(Math.max(...reports.map((one) => figureOf(one) ?? 0)))
+    return [
+      String(partition),
+      stateCellOf(outage?.health ?? shortage ?? misplaced.find((one) => one.partition === partition)?.label),
+      formatCount(overview.load?.partitions.find((one) => one.partition === partition)?.callsPerSecond),
+      most(({ actors }) => actors),
+      most((report) => first && lagOf(overview, first, report)),
+      voters
+        .map((voter): string => (isPrimary(voter) ? `${voter} (primary)` : voter))
+        .concat(standbys.map((name) => `${name} (standby)`))
+        .join(", "),
+    ]
+  })
+  return {
+    title: "Partitions",
+    columns: ["Partition", "State", "Calls/s", "Actors", "Lag", "Replicas"],
+    rows,
+    empty: "",
+  }
+}
+
+function stateCellOf(trouble: string | undefined): TableCell {
+  return { text: trouble ?? "ready", tone: trouble === undefined ? "good" : "bad" }
+}
+
+function actorTables({ busiestActors = [] }: GroupOverview): ReadonlyArray<StatusTable> {
+  const rows = busiestActors.map(({ type, key, partition, callsPerSecond }): ReadonlyArray<TableCell> => [
+    { text: `${type}(${JSON.stringify(key)})`, tone: "code", actor: { type, key } },
+    String(partition),
+    `about ${formatCount(Number(callsPerSecond.toPrecision(2)))}`,
+  ])
+  return rows.length === 0
+    ? []
+    : [{ title: "Busiest actors", columns: ["Busy actor", "Partition", "Calls/s"], rows, empty: "" }]
+}
+
 function replicaTable(overview: GroupOverview): StatusTable {
-  const columns = ["Replica", "Partition", "Role", "State", "Position", "Lag", "Actors", "Build", "Disk free"]
+  const columns = [
+    "Replica",
+    "Partition",
+    "Role",
+    "State",
+    "Position",
+    "Lag",
+    "Actors",
+    "Build",
+    "Disk free",
+    "Calls/s",
+    "CPU",
+  ]
   const replied = overview.replicas.flatMap((replica) =>
     replica.partitions.map((report): ReadonlyArray<TableCell> => {
       const reason = notServingReasonOf(report)
+      const load = overview.load?.replicas.find((one) => one.replica === replica.replica)
       return [
         replica.replica,
         String(report.partition),
         roleOf(replica, report),
-        { text: reason ?? "ready", tone: reason === undefined ? "good" : "bad" },
+        stateCellOf(reason),
         formatCount(report.term?.committed ?? report.applied),
         formatCount(lagOf(overview, replica, report)),
         formatCount(report.actors),
         { text: replica.build, tone: "code" },
         replica.disk === undefined ? UNKNOWN_CELL : formatBytes(replica.disk.freeBytes),
+        formatCount(load?.partitions.find(({ partition }) => partition === report.partition)?.callsPerSecond),
+        formatPercent(load?.cores),
       ]
     }),
   )
@@ -87,7 +268,7 @@ function lagOf(
 ): number | undefined {
   if (term !== undefined)
     return (
-      Math.max(...replicas.map(({ partitions }) => partitions[partition]?.term?.committed ?? 0)) -
+      Math.max(...replicas.map((other) => partitionReportIn(other, partition)?.term?.committed ?? 0)) -
       term.committed
     )
   const log = mode.usesLog ? logs[partition] : undefined
@@ -98,11 +279,14 @@ function logTable({ logs }: GroupOverview): StatusTable {
   const rows = logs.map(
     ({ partition, lastSeq, bytes, bytesMax, copies, copiesWanted }): ReadonlyArray<TableCell> => {
       const current = copies.filter(({ isCurrent }) => isCurrent).length
+      const used = Number.isFinite(bytesMax)
+        ? `${formatBytes(bytes)} of ${formatBytes(bytesMax)}`
+        : formatBytes(bytes)
       const behind = copies.flatMap(({ server, isCurrent }) => (isCurrent ? [] : `, not ${server}`)).join("")
       return [
         String(partition),
         formatCount(lastSeq),
-        Number.isFinite(bytesMax) ? `${formatBytes(bytes)} of ${formatBytes(bytesMax)}` : formatBytes(bytes),
+        bytes >= LOG_USED_WARNING * bytesMax ? { text: used, tone: "bad" } : used,
         copies.find(({ isLeader }) => isLeader)?.server ?? UNKNOWN_CELL,
         { text: `${current} of ${copiesWanted}${behind}`, tone: current < copiesWanted ? "bad" : "good" },
       ]
@@ -194,17 +378,14 @@ function rateLimitRowsOf(replicas: ReadonlyArray<ReplicaReport>): ReadonlyArray<
     partitions.flatMap(({ partition, rateLimits = [] }) => rateLimits.map((one) => ({ ...one, partition }))),
   )
   // Every replica of a state machine refuses the same calls.
-  const combine = replicas[0]?.mode.decides === "votes" ? Math.max : sum
+  const combine = (counts: ReadonlyArray<number>): number =>
+    replicas[0]?.mode.decides === "votes" ? Math.max(...counts) : sumOf(counts)
   const alike = Map.groupBy(reported, ({ caller, perSecond, burst }) => `${caller} ${perSecond} ${burst}`)
   return [...alike.values()].flatMap((reports) => {
     const partitions = [...Map.groupBy(reports, ({ partition }) => partition).values()]
-    const throttled = sum(...partitions.map((some) => combine(...some.map((one) => one.throttled))))
+    const throttled = sumOf(partitions.map((some) => combine(some.map((one) => one.throttled))))
     return reports
       .slice(0, 1)
       .map(({ caller, perSecond, burst }) => ({ caller, perSecond, burst, throttled }))
   })
-}
-
-function sum(...numbers: ReadonlyArray<number>): number {
-  return numbers.reduce((total, number) => total + number, 0)
 }

@@ -230,7 +230,10 @@ export class BatchExecutor {
       const { definition, member } = target
       const lap = stopwatch?.start()
       const start = writer.length
-      if (observer === undefined || !isObserved(observer, member.name, trace, nowMs)) {
+      if (
+        observer === undefined ||
+        !isObserved(observer, definition.type, command.key, member.name, trace, nowMs)
+      ) {
         const actions = this.#actors.execute(writer, target, command, position)
         if (definition.messaging) this.#record(batch, command, target, actions)
         lap?.(definition.type, member, writer.view().subarray(start))

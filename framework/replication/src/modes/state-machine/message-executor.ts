@@ -97,7 +97,7 @@ export class MessageExecutor {
       this.#actors.execute(writer, target, command, position)
     const lap = stopwatch?.start()
     const observation =
-      observer !== undefined && isObserved(observer, member, trace, nowMs)
+      observer !== undefined && isObserved(observer, target.definition.type, key, member, trace, nowMs)
         ? observer.begin({ ...commandIdentityOf(target, key, position), trace, orderedMs: nowMs })
         : undefined
     const actions = observation === undefined ? execute() : observation.run(execute)

@@ -140,7 +140,8 @@ export class ReadServer {
     const position = { log, seq, caller: batch.client, session: READ_SESSION, number, observer: this.#logger }
     const trace = observer && commandTraceOf(batch, query)
     const observation =
-      observer !== undefined && isObserved(observer, target.member.name, trace, undefined)
+      observer !== undefined &&
+      isObserved(observer, target.definition.type, query.key, target.member.name, trace, undefined)
         ? observer.begin({
             ...commandIdentityOf(target, query.key, position),
             trace: trace ?? "",

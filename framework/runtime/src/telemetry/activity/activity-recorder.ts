@@ -7,6 +7,7 @@ import {
   RECENT_ERRORS_MAX,
   type ThrownError,
 } from "../../reports/activity-report.ts"
+import { ActorSampler } from "./actor-sampler.ts"
 
 /** How long a replica goes on recording after the last query. */
 export const WATCH_MS = 15_000
@@ -22,6 +23,7 @@ const BINS_PER_DOUBLING = 8
 export class ActivityRecorder {
   /** The only field that the execution of a command reads while nobody watches. */
   isWatched: boolean
+  actors = new ActorSampler()
   readonly #isAlwaysWatched: boolean
   readonly #isShared: boolean
   readonly #samples = new RateLimiter(SAMPLES_PER_SECOND, performance.now(), SAMPLES_BURST)
@@ -37,9 +39,10 @@ export class ActivityRecorder {
   }
 
   /** Counts a call that begins at `timeMs`. Returns whether it belongs to the sample. */
-  count(timeMs: number): boolean {
+  count(timeMs: number, partition = 0): boolean {
     const [second, isTaken] = [this.#secondAt(timeMs), this.#samples.take()]
     second.calls++
+    second.partitions[partition] = (second.partitions[partition] ?? 0) + 1
     if (!isTaken) second.isSampled = true
     return isTaken
   }
@@ -71,11 +74,13 @@ export class ActivityRecorder {
       isShared: this.#isShared,
       calls: this.#calls.filter(isNew).map(({ item }) => item),
       errors: this.#errors.filter(isNew).map(({ item }) => item),
+      actors: this.actors.busiest(),
       seconds: [...this.#seconds.values()]
         .filter(isNew)
-        .map(({ second, calls, isSampled, failed, bins }) => ({
+        .map(({ second, calls, partitions, isSampled, failed, bins }) => ({
           second,
           calls,
+          partitions: partitions.flatMap((count, partition) => [[partition, count] as const]),
           isSampled,
           failed,
           latencies: [...bins].map(([bin, n]) => [
@@ -88,7 +93,10 @@ export class ActivityRecorder {
 
   #watch(nowMs: number): void {
     if (this.#isAlwaysWatched) return
-    if (!this.isWatched) this.#watchedSinceMs = nowMs
+    if (!this.isWatched) {
+      this.#watchedSinceMs = nowMs
+      this.actors = new ActorSampler()
+    }
     this.isWatched = true
     clearTimeout(this.#expiry)
     this.#expiry = setTimeout(() => void (this.isWatched = false), WATCH_MS).unref()
@@ -99,7 +107,7 @@ export class ActivityRecorder {
     let found = this.#seconds.get(second)
     if (found === undefined) {
       if (this.#seconds.size >= ACTIVITY_SECONDS_MAX) this.#seconds.delete(Math.min(...this.#seconds.keys()))
-      found = { second, calls: 0, isSampled: false, failed: 0, bins: new Map(), changedMs: 0 }
+      found = { second, calls: 0, partitions: [], isSampled: false, failed: 0, bins: new Map(), changedMs: 0 }
       this.#seconds.set(second, found)
     }
     found.changedMs = Date.now()
@@ -115,6 +123,8 @@ interface Stamped<Item> {
 interface Second {
   readonly second: number
   calls: number
+  /** The calls by partition, as a sparse array. */
+  readonly partitions: Array<number>
   isSampled: boolean
   failed: number
   readonly bins: Map<number, number>
