@@ -36,3 +36,31 @@ export function writtenBytes(pid: number): number | undefined {
   const file = `/proc/${pid}/io`
   return existsSync(file) ? Number(/wchar: (\d+)/.exec(readFileSync(file, "utf8"))?.[1]) : undefined
 }
+
+const LIMIT_TICK_MS = 5
+/** A process can save up its share of this time, as in a container. */
+const LIMIT_PERIOD_MS = 100
+
+/** Limits each process to a share of a core, by stopping it whenever it has used more. Needs /proc, but not root. */
+export function limitCpu(pids: ReadonlyArray<number>, share: number): Disposable {
+  const limited = pids.map((pid) => ({ pid, usedMs: cpuMs(pid) ?? 0, creditMs: 0, isStopped: false }))
+  let lastMs = performance.now()
+  const timer = setInterval(() => {
+    const earnedMs = share * (performance.now() - lastMs)
+    lastMs = performance.now()
+    for (const one of limited) {
+      const usedMs = one.isStopped ? one.usedMs : (cpuMs(one.pid) ?? one.usedMs)
+      one.creditMs = Math.min(one.creditMs + earnedMs - (usedMs - one.usedMs), share * LIMIT_PERIOD_MS)
+      one.usedMs = usedMs
+      if (one.isStopped === one.creditMs < 0) continue
+      one.isStopped = !one.isStopped
+      process.kill(one.pid, one.isStopped ? "SIGSTOP" : "SIGCONT")
+    }
+  }, LIMIT_TICK_MS)
+  return {
+    [Symbol.dispose]() {
+      clearInterval(timer)
+      for (const pid of pids) process.kill(pid, "SIGCONT")
+    },
+  }
+}

@@ -23,6 +23,7 @@ import { measureQuorums } from "./quorums.ts"
 import { measureRecovery } from "./recovery.ts"
 import { drawResults, type Outcome, type Results } from "./results.ts"
 import type { Scale } from "./scale.ts"
+import { measureScaleOut } from "./scale-out.ts"
 import { LOADS, measureClients, measureOverload } from "./service/clients.ts"
 import { measureService } from "./service/service.ts"
 import { smallBank } from "./service/smallbank.ts"
@@ -67,6 +68,7 @@ const SUBJECTS: Readonly<Record<string, Subject>> = {
   recovery: measureRecovery,
   actors: measureActors,
   partitions: measurePartitions,
+  "scale-out": measureScaleOut,
   "log-length": measureLogLength,
   "checkpoint-cost": measureCheckpointCost,
   "idle-actors": measureIdleActors,
