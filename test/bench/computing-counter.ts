@@ -15,7 +15,7 @@ export class Computing {
 /** A command cannot read the clock, so the caller measures how many rounds take the time that it wants. */
 export function scramble(seed: number, rounds: number): number {
   let value = seed | 0
-  for (let round = 0; round < rounds; round++) value = (value ^ (value << 13) ^ (value >>> 7)) + round | 0
+  for (let round = 0; round < rounds; round++) value = ((value ^ (value << 13) ^ (value >>> 7)) + round) | 0
   return value
 }
 

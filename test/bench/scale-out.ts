@@ -20,7 +20,8 @@ const MOVE_CALLERS = 16
 export async function measureScaleOut(scale: Scale): Promise<Table> {
   const { pools, keys, forMs } = SIZES[scale]
   const table = { title: "Scaling out", columns: COLUMNS, settings: settingsOf(keys) }
-  if (cpuMs(process.pid) === undefined) return { ...table, rows: [], notes: ["Skipped: the limit needs /proc."] }
+  if (cpuMs(process.pid) === undefined)
+    return { ...table, rows: [], notes: ["Skipped: the limit needs /proc."] }
   await using group = await startGroup()
   await using client = await group.connect()
   const rounds = roundsFor(COMMAND_US)
@@ -30,13 +31,21 @@ export async function measureScaleOut(scale: Scale): Promise<Table> {
     const move = size > VOTERS ? await grow(group, size, call) : {}
     await callAll({ calls: 3 * keys, open: OPEN }, call) // creates the actors, and warms the compilers
     const pids = group.replicas.map(({ pid }) => pid)
-    const held = await Promise.all(group.replicas.map(async (one) => (await one.status()).reduce((sum, each) => sum + each.actors, 0)))
+    const held = await Promise.all(
+      group.replicas.map(async (one) => (await one.status()).reduce((sum, each) => sum + each.actors, 0)),
+    )
     using _ = limitCpu(pids, CORE_SHARE)
     const [meters, startMs] = [pids.map((pid) => meter([pid])), performance.now()]
     const { perSecond } = await callFor({ forMs, open: OPEN }, call)
     const cores = Math.max(...meters.map((read) => read())) / 1000 / (performance.now() - startMs)
     const gain = perSecond / (rows[0]?.figures["perSecond"] ?? perSecond)
-    const figures = { perSecond, gain, cores, busiestUs: (1e6 * cores) / perSecond, share: Math.max(...held) / keys }
+    const figures = {
+      perSecond,
+      gain,
+      cores,
+      busiestUs: (1e6 * cores) / perSecond,
+      share: Math.max(...held) / keys,
+    }
     rows.push({ name: `${size} replicas`, figures: { ...figures, ...move } })
   }
   return { ...table, rows }
@@ -80,10 +89,19 @@ function startGroup(): Promise<ProcessGroup> {
 }
 
 /** Adds replicas, and moves partitions onto them while callers run. */
-async function grow(group: ProcessGroup, size: number, call: (index: number) => Promise<unknown>): Promise<Row["figures"]> {
+async function grow(
+  group: ProcessGroup,
+  size: number,
+  call: (index: number) => Promise<unknown>,
+): Promise<Row["figures"]> {
   const replicas = namesOf(size)
-  await Promise.all(replicas.slice(group.replicas.length).map(async (name) => (await group.add(name)).start()))
-  using _ = limitCpu(group.replicas.map(({ pid }) => pid), CORE_SHARE)
+  await Promise.all(
+    replicas.slice(group.replicas.length).map(async (name) => (await group.add(name)).start()),
+  )
+  using _ = limitCpu(
+    group.replicas.map(({ pid }) => pid),
+    CORE_SHARE,
+  )
   const [moved, startMs] = [new AbortController(), performance.now()]
   let [made, longestMs] = [0, 0]
   const callers = Array.from({ length: MOVE_CALLERS }, async () => {

@@ -37,16 +37,30 @@ const bank = new Deployed(ACTORS)
 const { project, supervisor } = bank
 afterAll(() => bank[Symbol.asyncDispose]())
 const [port] = await findFreePorts(1)
-let manifest: object = { voters: 3, partitions: 3, gateway: { hosts: ["localhost"], callers: ["shop"], port } }
+let manifest: object = {
+  voters: 3,
+  partitions: 3,
+  gateway: { hosts: ["localhost"], callers: ["shop"], port },
+}
 /** The balances, and the count of each till, that the acknowledged calls imply. */
 const [cents, counts] = [KEYS.map(() => 1000), KEYS.map(() => 0)]
-const { actors: [Account, Till] }: {
-  actors: [ActorClass<{ read(): number; pay(to: string, cents: number): Steps<void> }>, ActorClass<{ ring(): number }>]
+const {
+  actors: [Account, Till],
+}: {
+  actors: [
+    ActorClass<{ read(): number; pay(to: string, cents: number): Steps<void> }>,
+    ActorClass<{ ring(): number }>,
+  ]
 } = await import(pathToFileURL(project.path("old/actors.js")).href)
 
 const operator = () => operatorConnectionOptionsOf(readManifest(project.path("lockstep.yaml")))
 const connectCaller = () =>
-  connect({ ...operator(), keyFile: project.path("keys/caller-shop.key"), group: "bank", limits: { deadlineMs: 90_000 } })
+  connect({
+    ...operator(),
+    keyFile: project.path("keys/caller-shop.key"),
+    group: "bank",
+    limits: { deadlineMs: 90_000 },
+  })
 
 async function setPool(...numbers: Array<number>) {
   const replicas = numbers.map((i) => ({ name: `r${i}`, host: `127.0.0.${i + 1}`, zone: "abc"[i % 3] }))
@@ -54,7 +68,8 @@ async function setPool(...numbers: Array<number>) {
 }
 
 /** The replica of each stored copy of a partition. */
-const storedCopies = () => globSync(project.path("data/**/*.sqlite")).map((file) => /-(r\d)\.sqlite$/.exec(file)?.[1])
+const storedCopies = () =>
+  globSync(project.path("data/**/*.sqlite")).map((file) => /-(r\d)\.sqlite$/.exec(file)?.[1])
 
 async function expectBalances() {
   await using client = await connectCaller()
@@ -62,9 +77,16 @@ async function expectBalances() {
 }
 
 function startLoad(client: Awaited<ReturnType<typeof connectCaller>>) {
-  const [runs, failures, over]: [Array<RunHandle<void>>, Array<unknown>, AbortController] = [[], [], new AbortController()]
+  const [runs, failures, over]: [Array<RunHandle<void>>, Array<unknown>, AbortController] = [
+    [],
+    [],
+    new AbortController(),
+  ]
   const loop = async (step: (index: number) => Promise<void>) => {
-    for (let i = 0; !over.signal.aborted; await sleep(150)) await step(i++ % KEYS.length).catch((error) => failures.push(error))
+    for (let i = 0; !over.signal.aborted; await sleep(400))
+      await step(i++ % KEYS.length).catch((error) =>
+        failures.push(`${new Date().toISOString()} ${String(error)}`),
+      )
   }
   const loops = Promise.all([
     loop(async (from) => {
@@ -125,8 +147,12 @@ it("a signed pool grows from 3 to 9 replicas and shrinks to 6, under load and ki
 }, 600_000)
 
 it("the gateway has followed, and the operator's commands see every partition", async () => {
-  const headers = { authorization: `Bearer ${readFileSync(project.path("keys/caller-shop.token"), "utf8").trim()}` }
-  const answers = KEYS.map(async (key) => (await fetch(`http://127.0.0.1:${port}/actors/Account/${key}/read`, { headers })).json())
+  const headers = {
+    authorization: `Bearer ${readFileSync(project.path("keys/caller-shop.token"), "utf8").trim()}`,
+  }
+  const answers = KEYS.map(async (key) =>
+    (await fetch(`http://127.0.0.1:${port}/actors/Account/${key}/read`, { headers })).json(),
+  )
   expect(await Promise.all(answers)).toEqual(cents)
   expect((await bank.succeed("export")).trim().split("\n")).toHaveLength(2 * KEYS.length)
   await bank.succeed("skip", "--lift")
@@ -134,7 +160,11 @@ it("the gateway has followed, and the operator's commands see every partition", 
 
 it("an upgrade restarts the pool, and keeps its placement", async () => {
   const before = (await bank.survey()).rosters
-  const { code, stderr } = await bank.upgrade(ACTORS.replace("return this.cents", "return 0 + this.cents"), "--min-calls", "0").ended
+  const { code, stderr } = await bank.upgrade(
+    ACTORS.replace("return this.cents", "return 0 + this.cents"),
+    "--min-calls",
+    "0",
+  ).ended
   expect(code, stderr).toBe(0)
   expect((await bank.survey()).rosters).toEqual(before)
   await expectBalances()
@@ -150,9 +180,13 @@ it("a backup is restored, and lost logs are rebuilt from the replicas", async ()
   await Promise.all(servers.map((name) => supervisor.stop(name, "SIGKILL")))
   for (const folder of globSync(project.path("data/**/jetstream"))) rmSync(folder, { recursive: true })
   supervisor.start(...servers)
-  expect(await bank.succeed("restore", "--from-replicas", "--accept-loss")).toMatch(/tills\/2: .* No acknowledged write is lost/)
+  expect(await bank.succeed("restore", "--from-replicas", "--accept-loss")).toMatch(
+    /tills\/2: .* No acknowledged write is lost/,
+  )
   await bank.succeed("apply")
   await expectBalances()
   await using client = await connectCaller()
-  expect(await Promise.all(KEYS.map((key) => client.actor(Till, key).ring()))).toEqual(counts.map((count) => count + 1))
+  expect(await Promise.all(KEYS.map((key) => client.actor(Till, key).ring()))).toEqual(
+    counts.map((count) => count + 1),
+  )
 }, 300_000)

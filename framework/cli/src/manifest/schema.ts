@@ -84,7 +84,7 @@ function isListOfNames(value: unknown): boolean {
 
 const groupSettings = z.strictObject({
   partitions: wholeNumber(1, 256).optional().describe("Default: the manifest's `partitions`."),
-  voters: wholeNumber(1, 64).optional().describe("Default: the manifest's `voters`."),
+  voters: wholeNumber(1, 32).optional().describe("Default: the manifest's `voters`."),
   tags: flag.optional().describe("Default: the manifest's `tags`."),
   replicas: z
     .array(name)
@@ -111,7 +111,7 @@ export const ManifestSchema = z.strictObject({
     .describe("Limits of messages, timers and events. Default: `lockstep apply` leaves them as they are."),
   actors: localPath.describe("Path of the module that exports `actors`, relative to the manifest's folder."),
   partitions: wholeNumber(1, 256).default(1),
-  voters: wholeNumber(1, 64)
+  voters: wholeNumber(1, 32)
     .optional()
     .describe("Number of replicas that host each partition. Default: all replicas."),
   tags: flag.default(false).describe("Whether keys that start with the same {tag} share a partition."),

@@ -39,6 +39,11 @@ export class Restarter {
     this.#options = options
   }
 
+  /** Whether a command restarts the replicas, and not a person or a script that reads the prompts. */
+  get isAutomatic(): boolean {
+    return this.#options.template !== undefined
+  }
+
   /** A sentence for a failed upgrade, if the command may have restarted a replica with its old release. */
   get advice(): string {
     const { template, release } = this.#options

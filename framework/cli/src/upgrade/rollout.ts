@@ -18,6 +18,8 @@ interface RolloutOptions {
   readonly restarter: Restarter
 }
 
+const RESTARTS_AT_ONCE_MAX = 8
+
 /** Restarts each outdated replica process once, and only while all other replicas of all groups are ready. */
 export class Rollout {
   readonly #options: RolloutOptions
@@ -53,23 +55,29 @@ export class Rollout {
     await this.#surge.join(surged)
     for (const group of groups)
       if (hasLeftovers(group) && !this.#surge.votesIn(group)) await setVoters(group, group.deployment.names)
-    for (;;) {
-      let name: string | undefined
+    for (let last: ReadonlyArray<string> = []; ;) {
+      let next: ReadonlyArray<string> = []
       const obstacles = await watch.waitFor((all) => {
-        name = this.#nextOf(all)
+        next = this.#nextOf(all)
         return this.#obstaclesIn(all)
       })
       if (obstacles !== undefined) throw new Error(obstacles)
-      if (this.#restarted.length > 0) print(`restart ${this.#restarted.at(-1)}`)
+      for (const name of last) print(`restart ${name}`)
       await this.#surge.leaveIfFailed()
-      if (name === undefined) return
-      this.#restarted.push(name)
-      await restarter.restart(name, watch.signal)
+      if (next.length === 0) return
+      this.#restarted.push(...(last = next))
+      const restarts = next.map((name) => restarter.restart(name, watch.signal))
+      await Promise.allSettled(restarts)
+      await Promise.all(restarts)
     }
   }
 
-  #nextOf(all: ReadonlyArray<SurveyedGroup>): string | undefined {
-    return outdatedReplicas(all).find((name) => !this.#restarted.includes(name))
+  /** The first replica restarts alone, because the new code may not start at all. */
+  #nextOf(all: ReadonlyArray<SurveyedGroup>): ReadonlyArray<string> {
+    const left = outdatedReplicas(all).filter((name) => !this.#restarted.includes(name))
+    const mayOverlap = this.#options.restarter.isAutomatic && all.some(({ group }) => group.isPlaced)
+    const isProven = this.#restarted.length > 0
+    return independentOf(left, all).slice(0, mayOverlap && isProven ? RESTARTS_AT_ONCE_MAX : 1)
   }
 
   /** Returns the reasons why the next replica must not restart yet, or why the rollout is not complete. */
@@ -83,7 +91,7 @@ export class Rollout {
             ? `${replica} runs ${release === undefined ? "no release" : `release ${release}`} instead of release ${group.release}`
             : `${replica} runs build ${build} instead of ${group.build}`,
         )
-      const others = group.deployment.names.filter((name) => name !== next)
+      const others = group.deployment.names.filter((name) => !next.includes(name))
       return [
         ...[...unchanged, ...describeUnreadyReplicas(others, survey)].map((text) => group.label + text),
         ...this.#surge.describeUnready({ group, survey }),
@@ -122,6 +130,24 @@ export function outdatedReplicas(all: ReadonlyArray<SurveyedGroup>): ReadonlyArr
     group.deployment.names.filter((name) => !runsTarget(findReplicaReport(name, survey), group)),
   )
   return [...new Set(outdated)].toSorted((a, b) => rank(a) - rank(b))
+}
+
+/** Returns the first of these replicas, and each further one that shares no partition with one before it. */
+function independentOf(
+  names: ReadonlyArray<string>,
+  all: ReadonlyArray<SurveyedGroup>,
+): ReadonlyArray<string> {
+  const memberships = all.flatMap(({ group, survey }): ReadonlyArray<ReadonlyArray<string>> =>
+    group.isPlaced
+      ? survey.rosters.map(({ voters, standbys }) => voters.concat(standbys))
+      : [group.deployment.names],
+  )
+  const excluded = new Set<string>()
+  return names.filter((name) => {
+    if (excluded.has(name)) return false
+    for (const peer of memberships.filter((members) => members.includes(name)).flat()) excluded.add(peer)
+    return true
+  })
 }
 
 function describeAvailability({ group, survey }: SurveyedGroup): ReadonlyArray<string> {

@@ -103,7 +103,7 @@ class Plan {
   /** A new voter takes the place of the one that it replaces, because the place selects a checkpoint's shard. */
   get voters(): ReadonlyArray<ReadonlyArray<ReplicaId>> {
     return this.#partitions.map(({ roster, voters }) => {
-      const names = Array.from(voters, ({ name }) => name)
+      const names = this.#pool.filter((member) => voters.has(member)).map(({ name }) => name)
       const added = names.filter((name) => !roster.voters.includes(name))
       return [
         ...roster.voters.flatMap((name) => (names.includes(name) ? name : (added.shift() ?? []))),
