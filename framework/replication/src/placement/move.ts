@@ -25,6 +25,11 @@ export interface MoveView {
   readonly progress: ReadonlyMap<string, MoveProgress>
   /** The answers of a moment before. A replica keeps up if it has reached the position that a quorum had then. */
   readonly earlier: ReadonlyMap<string, MoveProgress>
+  /**
+   * The replicas whose data the operator gives up if the election of a primary waits for them. Pass them only once in
+   * a few seconds, because a roster has that effect only after the last lease has ended.
+   */
+  readonly lost?: ReadonlyArray<ReplicaId>
 }
 
 export type MoveStep =
@@ -51,7 +56,7 @@ export function nextMoveStep(target: ReadonlyArray<ReplicaId>, view: MoveView): 
     return { _tag: "Done" }
   const hasPrimary = view.mode.traits.decides === "primary"
   // During an election, a new roster would give up the data of the replicas that the last one has removed.
-  if (hasPrimary && primaryOf(view) === undefined) return wait("the partition has no primary")
+  if (hasPrimary && primaryOf(view) === undefined) return nextElectionStep(view)
   const [unready] = without(joining, unlisted).flatMap((replica) => whyUnfit(replica, view) ?? [])
   if (unready !== undefined) return wait(unready)
   // Loading a large state blocks a replica. Its other partitions mask one such replica, but not several.
@@ -93,6 +98,19 @@ function nextVotingStep(target: ReadonlyArray<ReplicaId>, view: MoveView): MoveS
   const witnesses = voters.filter((voter) => (progress.get(voter)?.durable ?? 0) >= since)
   if (witnesses.length >= mode.quorum) return reconfigure(view, voters, [])
   return { _tag: "Checkpoint", why: "too few voters have stored a checkpoint" }
+}
+
+/** An election can need every in-sync replica. A roster ends the wait for those that it does not name as voters. */
+function nextElectionStep(view: MoveView): MoveStep {
+  const { roster, progress, lost = [] } = view
+  const [latest] = [...progress.values()].toSorted((a, b) => b.applied - a.applied)
+  const inSync = latest?.epoch === roster.epoch ? (latest.term?.inSync ?? []) : []
+  const silent = inSync.filter((replica) => progress.get(replica)?.term === undefined)
+  if (silent.length === 0) return wait("the partition has no primary")
+  if (silent.length === inSync.length || without(silent, lost).length > 0)
+    return wait(`the partition has no primary, and its election may wait for ${silent.join(", ")}`)
+  const voters = without([...new Set([...roster.voters, ...inSync])], silent)
+  return reconfigure(view, voters, without([...roster.voters, ...roster.standbys], voters))
 }
 
 /** Only a voter can join the in-sync set, so the old voters stay until the new ones have joined it. */

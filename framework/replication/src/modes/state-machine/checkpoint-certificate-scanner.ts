@@ -1,6 +1,7 @@
 import {
   type Attestation,
   type Entry,
+  Epoch,
   rosterRejectionReason,
   type ReplicaId,
   type Roster,
@@ -38,6 +39,8 @@ export class CheckpointCertificateScanner {
   /** Whether the known roster is outdated, because the log contains an attestation from a later epoch. */
   #isOutdated = false
   #outdatedTicks = 0
+  /** Whether `#roster` stands in for the unknown rosters before `#next`. One of any f+1 of its voters is correct. */
+  #countsEarlierEpochs = false
 
   /**
    * Creates a scanner. `roster` is the latest known membership of the group. The scanner counts checkpoint
@@ -95,7 +98,7 @@ export class CheckpointCertificateScanner {
    *
    * The scanner uses earlier rosters for the entries before `since`, because their voters may have attested a
    * checkpoint that the new voters do not have yet. That needs the preceding roster, or an `earlier` one after which
-   * the log has every change.
+   * the log has every change. Without either, it counts what the current voters have attested in earlier epochs.
    */
   attached(from: number, roster: Roster, since: number | undefined, earlier?: Roster): void {
     this.from = from
@@ -103,8 +106,12 @@ export class CheckpointCertificateScanner {
     if (roster.epoch <= this.#roster.epoch) return
     if (earlier !== undefined && earlier.epoch > this.#roster.epoch) this.#adopt(earlier)
     const isReached = earlier !== undefined || roster.epoch === this.#roster.epoch + 1
-    if (isReached && since !== undefined) this.#next = { roster, since }
-    else this.#adopt(roster)
+    if (since === undefined) return this.#adopt(roster)
+    if (!isReached) {
+      this.#adopt({ ...roster, epoch: Epoch(roster.epoch - 1) })
+      this.#countsEarlierEpochs = true
+    }
+    this.#next = { roster, since }
   }
 
   /**
@@ -128,7 +135,8 @@ export class CheckpointCertificateScanner {
 
   #handleAttestation(attestation: Attestation): void {
     if (attestation.epoch > this.#roster.epoch) this.#isOutdated = true
-    if (attestation.epoch !== this.#roster.epoch) return
+    const isCounted = this.#countsEarlierEpochs && attestation.epoch < this.#roster.epoch
+    if (attestation.epoch !== this.#roster.epoch && !isCounted) return
     this.#stability.add(attestation)
     this.#readable?.add(attestation)
   }
@@ -143,7 +151,7 @@ export class CheckpointCertificateScanner {
     if (stable !== undefined) this.#former = { voters: this.holders, seq: stable.seq }
     this.#roster = roster
     this.#next = undefined
-    this.#isOutdated = false
+    this.#isOutdated = this.#countsEarlierEpochs = false
     this.#stability.adopt(roster.voters)
     this.#readable?.adopt(roster.voters)
   }
