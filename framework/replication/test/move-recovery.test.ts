@@ -1,6 +1,12 @@
 import { CORE_ENTRIES, digest, type Entry, Epoch, initialRoster, ReplicaId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { CheckpointCertificateScanner, type MoveStep, nextMoveStep, primaryBackup } from "../src/index.ts"
+import {
+  CheckpointCertificateScanner,
+  type MoveStep,
+  nextMoveStep,
+  primaryBackup,
+  stateMachine,
+} from "../src/index.ts"
 
 const [a, b, c, d] = [ReplicaId("a"), ReplicaId("b"), ReplicaId("c"), ReplicaId("d")]
 const roster = { epoch: Epoch(5), voters: [a, b, c], standbys: [d] }
@@ -28,6 +34,17 @@ describe("a replica that has missed several rosters", () => {
   it("counts neither a former voter, nor an earlier epoch after the current one has begun", () => {
     expect([certifiedBy([a, d], 20), certifiedBy([a, b], 12)]).toEqual([[], []])
   })
+})
+
+it("swaps no voter while one that stays runs another build", () => {
+  const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
+  const fit = { epoch: 5, applied: 9, durable: 0 }
+  const steps = [false, true].map((hasOtherBuild) => {
+    const unfit = { ...fit, obstacle: "is waiting", hasOtherBuild }
+    const progress = new Map([a, b, c, d].map((replica) => [replica, replica === a ? unfit : fit]))
+    return nextMoveStep([a, b, d], { mode, roster, since: 1, progress, earlier: progress })._tag
+  })
+  expect(steps).toEqual(["Reconfigure", "Wait"])
 })
 
 describe("a move whose election waits for a silent replica", () => {

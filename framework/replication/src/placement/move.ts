@@ -12,6 +12,8 @@ export interface MoveProgress {
   readonly durable: number
   /** Why the replica could not vote now, as the predicate of a sentence. */
   readonly obstacle?: string | undefined
+  /** Whether the replica runs another build than the active one. */
+  readonly hasOtherBuild?: boolean
   readonly term?: Pick<TermStatus, "inSync" | "leased"> | undefined
 }
 
@@ -66,12 +68,13 @@ export function nextMoveStep(target: ReadonlyArray<ReplicaId>, view: MoveView): 
 
 /** Returns a replica's answer to the operator. `recordedEpoch` is the value that {@link hostingOf} gets. */
 export function moveProgressOf(status: ReplicaStatus, recordedEpoch: number): MoveProgress {
-  const { roster, applied, durable, term } = status
+  const { roster, applied, durable, term, build } = status
   return {
     epoch: Math.min(roster.epoch, recordedEpoch),
     applied,
     durable,
     obstacle: obstacleOf(status),
+    hasOtherBuild: build?.executes === false,
     term: term && { inSync: term.inSync, leased: term.leased },
   }
 }
@@ -91,7 +94,9 @@ function nextVotingStep(target: ReadonlyArray<ReplicaId>, view: MoveView): MoveS
   const { voters, standbys } = roster
   if (without(voters, target).length + without(target, voters).length > 0) {
     const unfit = target.flatMap((replica) => whyUnfit(replica, view) ?? [])
-    if (target.length - unfit.length < mode.quorum) return wait(unfit.join("; "))
+    // Voters of two builds may have no vote to spare for a new voter that only claims to have the state.
+    const isUpgrading = target.some((replica) => progress.get(replica)?.hasOtherBuild === true)
+    if (isUpgrading || target.length - unfit.length < mode.quorum) return wait(unfit.join("; "))
     return reconfigure(view, target, without([...voters, ...standbys], target))
   }
   // One of these voters is correct, so the log has the certificate.
