@@ -20,6 +20,8 @@ export interface Mutant {
     | "new-builds"
     | "slow-cutover"
     | "service"
+    | "moves"
+    | "primary-backup-moves"
   /** If true, the worlds have rate limits. */
   readonly rateLimited?: true
   /** If true, the worlds have calls that exceed the limit of the watchdog. */

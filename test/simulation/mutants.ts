@@ -6,6 +6,7 @@ import { MEMBERSHIP_MUTANTS } from "./membership-mutants.ts"
 import { MESSAGING_MUTANTS } from "./messaging-mutants.ts"
 import type { Mutant } from "./mutant-list.ts"
 import { MULTI_MASTER_MUTANTS } from "./multi-master-mutants.ts"
+import { PLACEMENT_MUTANTS } from "./placement-mutants.ts"
 import { PRIMARY_BACKUP_MUTANTS } from "./primary-backup-mutants.ts"
 import { RATE_LIMIT_MUTANTS } from "./rate-limit-mutants.ts"
 import { UPGRADE_MUTANTS } from "./upgrade-mutants.ts"
@@ -33,6 +34,7 @@ const CONTEXT = "actor/src/context.ts"
 export const MUTANTS: ReadonlyArray<Mutant> = [
   ...CHECKPOINT_MUTANTS,
   ...MEMBERSHIP_MUTANTS,
+  ...PLACEMENT_MUTANTS,
   ...MESSAGING_MUTANTS,
   ...WATCH_MUTANTS,
   ...WORKFLOW_MUTANTS,

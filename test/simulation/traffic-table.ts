@@ -14,7 +14,11 @@ See docs/internals/simulation.md.
 const { values } = commandLine(USAGE, { options: { calls: { type: "string", default: "50" } } })
 const callsPerPartition = positive("calls", values.calls)
 const rows = [4, 16, 64, 256].map(rowOf)
-const columns = Object.keys(rows[0]?.figures ?? {}).map((figure) => ({ title: figure, figure, format: ratio }))
+const columns = Object.keys(rows[0]?.figures ?? {}).map((figure) => ({
+  title: figure,
+  figure,
+  format: ratio,
+}))
 const settings = {
   load: `${callsPerPartition} calls to each partition, within one second`,
   near: "a message to one of three other partitions",
@@ -24,7 +28,12 @@ const settings = {
 process.stdout.write(render({ title: "partitions", settings, columns, rows }))
 
 function rowOf(partitions: number): Row {
-  const { idle, calls, nearMessages: near, scatteredMessages: scattered } = trafficByCause({ partitions, callsPerPartition })
+  const {
+    idle,
+    calls,
+    nearMessages: near,
+    scatteredMessages: scattered,
+  } = trafficByCause({ partitions, callsPerPartition })
   const figures = {
     "entries/call": calls.entries / calls.calls,
     "packets/call": calls.packets / calls.calls,

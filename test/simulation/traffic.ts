@@ -11,7 +11,10 @@ export interface TrafficByCause {
 }
 
 /** Runs a group idle, with calls, and with calls that each send a message. */
-export function trafficByCause(load: { readonly partitions: number; readonly callsPerPartition: number }): TrafficByCause {
+export function trafficByCause(load: {
+  readonly partitions: number
+  readonly callsPerPartition: number
+}): TrafficByCause {
   const idle = measureTraffic({ ...load, callsPerPartition: 0, peers: 0 })
   const calls = measureTraffic({ ...load, peers: 0 })
   return {

@@ -104,6 +104,7 @@ export class SimulatedCaller {
    */
   finishAfter(calls: number): void {
     this.#isFinishing = true
+    this.#stopped = false
     this.#callsRemaining = calls
     if (!this.#waiting) this.#call()
   }

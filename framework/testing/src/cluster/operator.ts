@@ -38,6 +38,12 @@ export const MEMBERSHIP_CHANGE_KINDS = ["replace", "add", "remove"] as const
  */
 const BEHIND_ENTRIES_MAX = 20
 
+/** The roster in the log's metadata, and the position of its entry. */
+interface RosterCopy {
+  readonly roster: Roster
+  readonly rosterSince: number | undefined
+}
+
 interface SimulatedOperatorOptions {
   readonly schedule: EventSchedule
   readonly network: SimulatedNetwork
@@ -45,6 +51,8 @@ interface SimulatedOperatorOptions {
   readonly random: Random
   readonly mode: ReplicationMode
   readonly genesis: Roster
+  /** The share of reads of the metadata that return any earlier roster. */
+  readonly staleRate: number
   readonly replicas: () => ReadonlyArray<SimulatedReplica>
   /**
    * Returns whether the replica with this index may become a voter. Returns false for a replica that the
@@ -78,6 +86,7 @@ export class SimulatedOperator {
   /** All rosters sent to the log, including those still in flight. */
   readonly proposed: Array<Roster> = []
   readonly #options: SimulatedOperatorOptions
+  readonly #earlierCopies: Array<RosterCopy> = []
   #entriesRead = 0
   #current: Roster
   #since: number | undefined
@@ -95,7 +104,7 @@ export class SimulatedOperator {
   change(change: MembershipChange): void {
     const { random } = this.#options
     const current = this.#readLog()
-    this.#publishCopy()
+    this.publishCopy()
     const wanted = [this.#nextRoster(change, current)]
     if (change.isContested) wanted.push(this.#nextRoster({ ...change, target: undefined }, current))
     for (const roster of random.shuffle(wanted)) if (roster !== undefined) this.#propose(roster, change)
@@ -117,7 +126,7 @@ export class SimulatedOperator {
    */
   heal(): void {
     this.#healed = true
-    this.#publishCopy()
+    this.publishCopy()
   }
 
   /**
@@ -132,18 +141,35 @@ export class SimulatedOperator {
     })
   }
 
-  #publishCopy(): void {
+  /** Reads the log's metadata from a server that may lag. */
+  readCopy(): RosterCopy {
+    const { random, staleRate } = this.#options
+    const isStale = !this.#healed && this.#earlierCopies.length > 0 && random.chance(staleRate)
+    return isStale ? random.pick(this.#earlierCopies) : { roster: this.copy, rosterSince: this.copySince }
+  }
+
+  /** Appends a roster at once, and leaves the metadata as it is. */
+  append(roster: Roster): void {
+    this.#options.log.append(
+      OPERATOR_SOURCE,
+      OPERATOR_SOURCE,
+      CORE_ENTRIES.encode("Reconfiguration", { roster }),
+    )
+  }
+
+  /** Copies the log's roster to its metadata. */
+  publishCopy(): void {
+    this.#earlierCopies.push({ roster: this.copy, rosterSince: this.copySince })
     this.copy = this.#readLog()
     this.copySince = this.#since
   }
 
   #propose(roster: Roster, { copiedAfterMs }: Pick<MembershipChange, "copiedAfterMs">): void {
-    const { network, log, schedule } = this.#options
-    const entry = CORE_ENTRIES.encode("Reconfiguration", { roster })
+    const { network, schedule } = this.#options
     this.proposed.push(roster)
     network.send(OPERATOR_SOURCE, "log", "roster", "connection", () => {
-      log.append(OPERATOR_SOURCE, OPERATOR_SOURCE, entry)
-      schedule.after(this.#healed ? 0 : copiedAfterMs, "the roster is copied", () => this.#publishCopy())
+      this.append(roster)
+      schedule.after(this.#healed ? 0 : copiedAfterMs, "the roster is copied", () => this.publishCopy())
     })
   }
 

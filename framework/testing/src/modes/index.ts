@@ -2,15 +2,17 @@ import { leaderlessMode } from "./leaderless/mode.ts"
 import type { SimulatedMode } from "../simulator/mode.ts"
 import { multiMasterMode } from "./multi-master/mode.ts"
 import { primaryBackupMode } from "./primary-backup/mode.ts"
+import { primaryBackupMovesMode } from "./primary-backup/moves.ts"
 import type { Scenario, ScenarioConstraints } from "../scenario/scenario.ts"
 import { linkedGroupsMode } from "./state-machine/linked/mode.ts"
 import { stateMachineMode } from "./state-machine/mode.ts"
+import { movesMode } from "./state-machine/moves.ts"
 import { newBuildsMode } from "./state-machine/new-builds.ts"
 import { serviceMode } from "./state-machine/service.ts"
 import { slowCutoverMode } from "./state-machine/slow-cutover.ts"
 import { workflowsMode } from "./state-machine/workflows/mode.ts"
 
-/** The replication modes that the simulator supports, and the simulations of linked groups, workflows and slow cutovers. */
+/** The replication modes that the simulator supports, and the simulations of linked groups, workflows, builds and moves. */
 export const SIMULATED_MODES = [
   stateMachineMode,
   primaryBackupMode,
@@ -21,6 +23,8 @@ export const SIMULATED_MODES = [
   newBuildsMode,
   slowCutoverMode,
   serviceMode,
+  movesMode,
+  primaryBackupMovesMode,
 ] as const satisfies ReadonlyArray<SimulatedMode>
 
 export function simulatedModeOf(kind: string): SimulatedMode {

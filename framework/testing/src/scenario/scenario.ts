@@ -63,6 +63,8 @@ export interface Scenario {
   /** The name of the first spare replica. Default: the next of `r0`, `r1` and so on. */
   readonly spareName?: string
   readonly changes: ReadonlyArray<MembershipChange>
+  /** The share of reads of the log's metadata that return any earlier roster, until the faults end. Default: 0. */
+  readonly staleRosterRate?: number
   /**
    * Speed of the clock that commands read (`context.now`), as a multiple of simulated time. For example, 1000
    * makes that clock advance one second per simulated millisecond. Message delays and faults are not

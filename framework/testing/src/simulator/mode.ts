@@ -63,8 +63,8 @@ export interface ModeSpecificRunHooks {
    */
   readonly quietMs?: number | undefined
   /**
-   * A simulated operator that changes the roster and supplies the roster to clients. Set only in replication
-   * modes that do not record roster changes in the log.
+   * A simulated operator that changes the roster and supplies the roster to clients. Set in placed groups, and in
+   * replication modes that do not record roster changes in the log.
    */
   readonly operator?: { change(change: MembershipChange): void; readonly copy: Roster }
   /**
@@ -109,6 +109,8 @@ export interface ModeSpecificRunHooks {
   mayLeave?(replica: number): boolean
   /** Called when the fault phase ends, to undo mode-specific faults. */
   heal?(): void
+  /** Called before the quiet phase, to let an operator complete its work. It may run the clock, and make calls. */
+  complete?(): void
   /** Called after the quiet phase, to bring work that never ends to a halt. It may run the clock. */
   finish?(): void
   /** Further partitions that run on this world's clock. Their faults begin and end together with its own. */

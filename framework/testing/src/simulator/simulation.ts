@@ -92,6 +92,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
       random: new Random(`operator ${scenario.seed}`),
       mode,
       genesis: this.genesis,
+      staleRate: scenario.staleRosterRate ?? 0,
       replicas: () => this.replicas,
       mayVote: (index) => modeRun.mayVote?.(index) !== false,
       mayLeave: (index) => modeRun.mayLeave?.(index) !== false,
@@ -124,6 +125,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
     schedule.run(this.healedAtMs + HEALING_MS, isDone)
     schedule.run(schedule.nowMs + (this.modeRun.graceMs ?? 0), isDone)
     for (const caller of callers) caller.stop()
+    modeRun.complete?.()
     this.isOver = true
     schedule.run(schedule.nowMs + (this.modeRun.quietMs ?? QUIET_MS))
     modeRun.finish?.()
@@ -193,7 +195,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
       toPeer: (from, to, request) => this.#toPeer(from, to, request),
       onTruncatable: (below) => log.truncate(below - scenario.truncationMargin),
       toPeers: (from, bytes, to) => this.#toPeers(from, bytes, to),
-      rosterCopy: () => ({ roster: operator.copy, rosterSince: operator.copySince }),
+      rosterCopy: () => operator.readCopy(),
     })
   }
 

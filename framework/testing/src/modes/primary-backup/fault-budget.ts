@@ -43,15 +43,15 @@ export class FaultBudget {
   }
 
   /**
-   * Whether the group can lose this replica and its disk, because the remaining in-sync replicas hold every
+   * Whether the group can lose these replicas and their disks, because the remaining in-sync replicas hold every
    * acknowledged write.
    */
-  isSpare(index: number): boolean {
+  isSpare(...indexes: ReadonlyArray<number>): boolean {
     this.#dropRecovered()
     const { setting, faults } = this.#scenario
     const { quorums } = this.#succession
     const impaired = new Set(
-      [...this.#impaired.keys(), index].filter((each) => this.#isMember(each, quorums)),
+      [...this.#impaired.keys(), ...indexes].filter((each) => this.#isMember(each, quorums)),
     )
     if (impaired.size > faults) return false
     const isLossy = setting.replication === "asynchronous"

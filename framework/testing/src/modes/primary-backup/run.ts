@@ -54,7 +54,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
   readonly durability: DurabilityChecker | undefined
   readonly #random: Random
   readonly #clocks: WallClocks
-  readonly #faultBudget: FaultBudget
+  protected readonly faultBudget: FaultBudget
   readonly #executors: Array<SimulatedExecutor> = []
   /** Faults that are waiting for a failover step to trigger them. */
   readonly #triggeredFaults: Array<{ readonly fault: PrimaryBackupFault; readonly happen: ApplyFault }> = []
@@ -81,7 +81,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
     const diskOf = (name: string): SimulatedDisk | undefined =>
       world.disks[world.replicas.findIndex(({ replica }) => replica === name)]
     this.durability = hasDiskLoss ? undefined : new DurabilityChecker(setting, diskOf)
-    this.#faultBudget = new FaultBudget({
+    this.faultBudget = new FaultBudget({
       scenario,
       succession: this.succession,
       replicas: () => world.replicas,
@@ -171,7 +171,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
   }
 
   allowsFault(kind: string, replica: number): boolean {
-    return this.#faultBudget.allows(kind, replica)
+    return this.faultBudget.allows(kind, replica)
   }
 
   /** The second client is one of Lockstep 0.0.x, which announces no capabilities. */
@@ -180,7 +180,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
   }
 
   mayLeave(replica: number): boolean {
-    return this.#faultBudget.isSpare(replica)
+    return this.faultBudget.isSpare(replica)
   }
 
   heal(): void {
@@ -212,7 +212,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
     if (fault.kind === "hand-over") return happen(fault, () => this.#handOver(fault.target))
     if (!PRIMARY_BACKUP_REPLICA_FAULTS.some((kind) => kind === fault.kind)) return happen(fault)
     const { schedule } = this.world
-    const budget = this.#faultBudget
+    const budget = this.faultBudget
     const target = (fault.ofPrimary === true ? budget.primary : undefined) ?? fault.target
     if (!budget.allows(fault.kind, target)) return schedule.note(`${fault.kind} ${target} would be too much`)
     budget.begin(fault.kind, target)
@@ -231,12 +231,12 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
     const { replicas } = this.world
     const next = replicas[to]
     if (next !== undefined)
-      replicas[this.#faultBudget.primary ?? 0]?.request({ _tag: "HandOver", to: next.replica })
+      replicas[this.faultBudget.primary ?? 0]?.request({ _tag: "HandOver", to: next.replica })
   }
 
   #cutPower(fault: PrimaryBackupFault, happen: ApplyFault): void {
     const { replicas, disks, schedule } = this.world
-    const budget = this.#faultBudget
+    const budget = this.faultBudget
     if (!budget.allowsPowerFailure) return schedule.note("a power failure would be too much")
     happen(fault, (end) => {
       const damage = this.#diskDamageOf(fault)
@@ -277,7 +277,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
     const damage = isFresh
       ? ({ kind: "disk-rolled-back", target: index } as const)
       : ({ kind: amount < 0.75 ? "disk-lost" : "disk-rotten", target } as const)
-    return this.#faultBudget.allows(damage.kind, damage.target) ? damage : undefined
+    return this.faultBudget.allows(damage.kind, damage.target) ? damage : undefined
   }
 }
 

@@ -143,6 +143,10 @@ export class SimulatedRollout {
     return new Map([...definitions, ["Added", { ...model, type: "Added" }]])
   }
 
+  get isDone(): boolean {
+    return this.done === this.#rolling.restarts.length
+  }
+
   schedule(): void {
     this.#schedule.after(this.#rolling.fromMs, "a rolling restart begins", () => this.#next())
   }
@@ -159,7 +163,7 @@ export class SimulatedRollout {
     if (replica === undefined) return
     const look = (waitedMs: number): void => {
       const { caughtUp, waits = "", build } = replica.protocol?.status ?? {}
-      if (restart.isLost || caughtUp === true) return onReady()
+      if (restart.isLost || replica.isRetired || caughtUp === true) return onReady()
       const advised = /Have (\d+) of the group's voters run the old build/.exec(waits)?.[1]
       if (this.exceedsFaults && waitedMs >= OPERATOR_AFTER_MS && advised !== undefined)
         return this.#vouch(Number(advised), buildNumberOf(build?.stated), () => look(OPERATOR_AFTER_MS / 2))
