@@ -138,6 +138,7 @@ main() {
   check_node
   check_server
   check_host
+  check_drained
   systemd-sysusers "$PWD/users.conf"
   each_unit check_access
 
@@ -200,6 +201,18 @@ check_host() {
   for file in "$out/$host"/*.service "$out/_operator"/*.service; do
     [ ! -f "$file" ] || grep -q "^Description=Lockstep group $group, " "$file" ||
       refuse "$file belongs to another project." "render this project with another --root"
+  done
+}
+
+# A replica of a placed group has one file *.listed.* for each partition that it hosts.
+check_drained() {
+  for name in $(installed_names); do
+    unit=$(unit_of "$name")
+    ! is_listed "$name" && systemctl --quiet is-active "$unit" || continue
+    data=$(sed -n 's/^Environment="\?LOCKSTEP_DATA_DIR=//p' "$units/$unit" | sed 's/"$//; s/\\\(.\)/\1/g; s/%%/%/g')
+    [ -z "$data" ] || ! ls "$data"/*.listed.* >/dev/null 2>&1 ||
+      refuse "$name still hosts partitions, but the manifest no longer puts it here." \
+        "run lockstep apply, which moves them away, then install again. To remove it anyway, stop $unit first"
   done
 }
 
