@@ -65,8 +65,10 @@ export async function measureLoad(
 ): Promise<ReadonlyArray<DoctorObservation>> {
   if (placement === undefined) return []
   if (replicas.length === 0) return [{ unexamined: `no replica of group ${group} was reached` }]
-  await using activity = observeActivity([{ ...operatorConnectionOptionsOf(manifest), group }])
   const names = replicas.map(({ replica }) => replica)
+  await using activity = observeActivity([
+    { ...operatorConnectionOptionsOf(manifest), group, awaited: names },
+  ])
   const [before] = await Promise.all([requestReplicaReports(connection, group, names), activity.look()])
   await sleep(MEASUREMENT_MS)
   const [after, { series }] = await Promise.all([

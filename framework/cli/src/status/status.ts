@@ -9,6 +9,7 @@ import {
   type Activity,
 } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
+import { replicaSupports } from "@lockstep/runtime"
 import { sqlRunnerOf } from "../data/sql-process.ts"
 import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { connectionOptionsOf } from "../keys/operator.ts"
@@ -70,8 +71,8 @@ export async function showStatus(options: StatusOptions): Promise<void> {
       ),
       caller,
     })
-  await using activity = observeActivity(queries)
-  void activity.look() // starts the replicas' sampling
+  await using activity = observeBusiestActors(queries, overviews)
+  await activity.look() // starts the replicas' sampling
   const signal = watch ? shutdownSignal() : undefined
   while (await sleep(POLL_INTERVAL_MS, true, { signal }).catch(() => false)) {
     overviews = withBusiestActors(...(await Promise.all([observer.look(), activity.look()])))
@@ -86,11 +87,29 @@ export async function showStatus(options: StatusOptions): Promise<void> {
   throwIfUnhealthy(overviews)
 }
 
+/** Asks only the groups whose replicas can answer, so that the others cost no time. */
+function observeBusiestActors(
+  queries: ReadonlyArray<GroupStatusQueryOptions>,
+  overviews: ReadonlyArray<GroupOverview>,
+): ReturnType<typeof observeActivity> {
+  return observeActivity(
+    queries.flatMap((query, index) => {
+      const awaited = (overviews[index]?.replicas ?? []).flatMap((one) =>
+        replicaSupports(one, "Load") ? one.replica : [],
+      )
+      return awaited.length === 0 ? [] : { ...query, awaited }
+    }),
+  )
+}
+
 function withBusiestActors(
   overviews: ReadonlyArray<GroupOverview>,
   { series }: Activity,
 ): ReadonlyArray<GroupOverview> {
-  return overviews.map((overview, index) => ({ ...overview, busiestActors: series[index]?.busiestActors }))
+  return overviews.map((overview) => ({
+    ...overview,
+    busiestActors: series.find(({ group }) => group === overview.group)?.busiestActors,
+  }))
 }
 
 function devGroupsOf({ dev }: Address, name: string | undefined): ReadonlyArray<string> {

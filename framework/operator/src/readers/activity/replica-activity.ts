@@ -22,14 +22,18 @@ import { GroupActivity, newestFirstOf } from "./group-activity.ts"
 const PATIENCE_MS = 700
 /** How long it then waits for other replicas. */
 const GRACE_MS = 20
+const AWAITED_PATIENCE_MS = 2000
+
+interface ActivityOptions extends GroupStatusQueryOptions {
+  /** Running replicas for which every poll waits, and longer. A reader that looks only once must not miss the busiest. */
+  readonly awaited?: ReadonlyArray<string>
+}
 
 /**
  * Returns the recent calls, errors and figures that the replicas of some groups report to the operator. Connects on
  * the first look, which never rejects: a problem becomes a note.
  */
-export function observeActivity(
-  groups: ReadonlyArray<GroupStatusQueryOptions>,
-): ActivitySource & AsyncDisposable {
+export function observeActivity(groups: ReadonlyArray<ActivityOptions>): ActivitySource & AsyncDisposable {
   const pollers = groups.map((options) => new ActivityPoller(options))
   return {
     look: () => pollActivity(pollers),
@@ -61,7 +65,8 @@ const SAMPLED =
 /** Asks one group's replicas for their activity. */
 export class ActivityPoller {
   readonly activity: GroupActivity
-  readonly #options: GroupStatusQueryOptions
+  readonly #options: ActivityOptions
+  readonly #patienceMs: number
   #connection: Promise<Connection> | undefined
   /** The clock of each replica that answered the previous poll. */
   #clocks: ActivityQuery["activity"] = {}
@@ -71,8 +76,9 @@ export class ActivityPoller {
   #isWithheld = false
   #isClosed = false
 
-  constructor(options: GroupStatusQueryOptions) {
+  constructor(options: ActivityOptions) {
     this.#options = options
+    this.#patienceMs = (options.awaited ?? []).length > 0 ? AWAITED_PATIENCE_MS : PATIENCE_MS
     this.activity = new GroupActivity(options.group)
   }
 
@@ -115,18 +121,18 @@ export class ActivityPoller {
       (descriptor) => void (this.#descriptor = descriptor),
       () => undefined,
     )
-    await Promise.race([described, sleep(PATIENCE_MS, undefined, { ref: false })])
+    await Promise.race([described, sleep(this.#patienceMs, undefined, { ref: false })])
   }
 
   async #ask(connection: Connection): Promise<ActivityQuery["activity"]> {
     const place = { connection, group: this.#options.group, descriptor: this.#descriptor }
-    const known = Object.keys(this.#clocks)
+    const known = Object.keys(this.#clocks).concat(this.#options.awaited ?? [])
     const reports = await ask(
       ACTIVITY,
       place,
       { activity: this.#clocks },
       {
-        timeoutMs: PATIENCE_MS,
+        timeoutMs: this.#patienceMs,
         validate: (report): ActivityReport => ReportSchema.parse(report),
         isEnough: (answers) => answers.size > 0 && known.every((replica) => answers.has(replica)),
         graceMs: GRACE_MS,

@@ -49,7 +49,10 @@ export function loadBetween(
     Map.groupBy(copies.toSorted(busiestFirst), ({ partition }) => partition),
     ([partition, same]) => ({ partition, callsPerSecond: totalRateOf(isShared ? same.slice(0, 1) : same) }),
   )
-  return { replicas: replicas.toSorted(busiestFirst), partitions: partitions.toSorted(busiestFirst) }
+  return {
+    replicas: replicas.toSorted(busiestFirst),
+    partitions: partitions.toSorted((a, b) => busiestFirst(a, b) || a.partition - b.partition),
+  }
 }
 
 type Rate = Pick<PartitionLoad, "callsPerSecond">

@@ -75,10 +75,7 @@ export function summaryFiguresOf(
     ["Calls per second", formatCount(callsPerSecond)],
   ]
   if (placement !== undefined)
-    figures.push(
-      ["Partitions", formatCount(rosters.length)],
-      ["Partitions per replica", formatSpread(overview)],
-    )
+    figures.push(["Partitions per replica", `${formatSpread(overview)} of ${rosters.length}`])
   return figures
 }
 
