@@ -48,7 +48,7 @@ interface Account {
   balance(): number
 }
 
-const KEYS = ["ada", "bob", "cy", "di"]
+const KEYS = ["ada", "bob", "{a}cy", "{b}di"]
 const SERVERS = ["server-n0", "server-n1", "server-n2"]
 const REPLICAS = ["replica-r0", "replica-r1", "replica-r2"]
 const POLL = { timeout: 60_000, interval: 200 }
@@ -98,7 +98,7 @@ async function expectToContinue(expected: Record<string, number>): Promise<void>
 
 beforeAll(async () => {
   bank = new Deployed(SOURCE)
-  await bank.render({ groups: { bank: { partitions: 2 }, ring: { partitions: 2 } } })
+  await bank.render({ groups: { bank: { partitions: 2, tags: true }, ring: { partitions: 2 } } })
   bank.supervisor.start()
   await bank.succeed("apply")
 }, 180_000)
@@ -139,6 +139,14 @@ describe("a signed project with a group of each mode", { timeout: 600_000 }, () 
       code: 3,
       stderr: expect.stringContaining("already exists on the servers"),
     })
+
+    const manifest = readFileSync(bank.project.path("lockstep.yaml"), "utf8")
+    bank.project.write("untagged.yaml", manifest.replace("tags: true", "tags: false"))
+    for (const command of [["apply"], ["restore", "bank.backup", "--replace"]])
+      expect(await bank.project.run(...command, "--manifest", "untagged.yaml")).toMatchObject({
+        code: 3,
+        stderr: expect.stringContaining("tags cannot be turned off"),
+      })
 
     await loseDisks([...REPLICAS, ...SERVERS])
     bank.supervisor.start(...SERVERS)
@@ -201,6 +209,17 @@ describe("a signed project with a group of each mode", { timeout: 600_000 }, () 
       code: 3,
       stderr: expect.stringContaining("holds data"),
     })
+    expect(
+      await bank.project.run(
+        "restore",
+        "--from-replicas",
+        "--accept-loss",
+        "--group",
+        "bank",
+        "--manifest",
+        "untagged.yaml",
+      ),
+    ).toMatchObject({ code: 3, stderr: expect.stringContaining("were placed with tags: true") })
     await bank.succeed("restore", "--from-replicas", "--accept-loss")
     await bank.succeed("apply")
     const deposits = () =>

@@ -73,7 +73,7 @@ describe("the data of a signed project with two partitions", { timeout: 120_000 
   beforeAll(async () => {
     await using stack = new AsyncDisposableStack()
     bank = stack.use(new Deployed(SOURCE))
-    await bank.render({ partitions: 2 })
+    await bank.render({ partitions: 2, tags: true })
     bank.supervisor.start()
     await bank.succeed("apply")
     const login = connectionOptionsOf(readManifest(bank.project.path("lockstep.yaml")), "caller-shop")
@@ -85,12 +85,12 @@ describe("the data of a signed project with two partitions", { timeout: 120_000 
   it("round-trips every kind of value in all modes, and a repetition changes nothing", async () => {
     for (const type of CLASSES) await call(type, "ada", "fill")
     const exported = await bank.succeed("export")
-    const copies = exported.replaceAll('"key":"ada"', '"key":"copy"')
+    const copies = exported.replaceAll('"key":"ada"', '"key":"{a}copy"')
     expect(await load(copies)).toMatchObject({ code: 0, stdout: "5 actors: 5 created.\n" })
     expect(await load(copies + exported)).toMatchObject({ code: 0, stdout: "10 actors: 10 unchanged.\n" })
     for (const type of CLASSES) {
       const original = await call(type, "ada", "read")
-      await expect.poll(() => call(type, "copy", "read"), { timeout: 30_000 }).toStrictEqual(original)
+      await expect.poll(() => call(type, "{a}copy", "read"), { timeout: 30_000 }).toStrictEqual(original)
     }
   })
 
@@ -134,7 +134,7 @@ describe("the data of a signed project with two partitions", { timeout: 120_000 
 
   it("takes one actor back from a backup, and queries an exported file", async () => {
     await bank.succeed("backup", "bank.backup", "--group", "bank")
-    await Promise.all([call("bank/Voting", "ada", "add", -100), call("bank/Voting", "copy", "add", 1)])
+    await Promise.all([call("bank/Voting", "ada", "add", -100), call("bank/Voting", "{a}copy", "add", 1)])
     await bank.succeed("export", "voting", "--out", "bank.sqlite")
     expect(statSync(bank.project.path("bank.sqlite")).mode & 0o777).toBe(0o600)
     const query = "select key from Voting where balance < 0"
@@ -145,9 +145,10 @@ describe("the data of a signed project with two partitions", { timeout: 120_000 
       "--only",
       "balance",
     )
-    expect([await call("bank/Voting", "ada", "add", 0), await call("bank/Voting", "copy", "add", 0)]).toEqual(
-      [7, 8],
-    )
+    expect([
+      await call("bank/Voting", "ada", "add", 0),
+      await call("bank/Voting", "{a}copy", "add", 0),
+    ]).toEqual([7, 8])
   })
 
   it("edits an actor only if it is unchanged, and logs the edit", async () => {
