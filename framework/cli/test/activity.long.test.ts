@@ -124,7 +124,6 @@ describe("the activity of a signed deployment in all modes", () => {
       expect(points.reduce((sum, point) => sum + point.callsPerSecond, 0)).toBe(6)
       expect(points.reduce((sum, point) => sum + point.errorsPerSecond, 0)).toBe(3)
       expect(points.find((point) => point.callsPerSecond > 0)?.latencyMs?.p99).toBeGreaterThan(0)
-      expect(series.find((one) => one.group === group)?.busiestActors).toMatchObject([{ key: "a" }])
       const lines = events.filter((event) => event.event === "actor-log" && event.group === group)
       expect(lines).toHaveLength(group === "main" ? 9 : 3)
       expect(lines[0]).toMatchObject({
@@ -134,6 +133,17 @@ describe("the activity of a signed deployment in all modes", () => {
         method: "add",
       })
     }
+
+    await using brief = observeActivity(
+      GROUPS.map((group) => ({ ...as("operator"), group, onlyActors: true })),
+    )
+    const busiestKeys = async (): Promise<unknown> => {
+      await Promise.all(
+        CLASSES.flatMap((Till) => Array.from({ length: 9 }, () => client.actor(Till, "b").add(1))),
+      )
+      return (await brief.look()).series.map(({ busiestActors }) => busiestActors[0]?.key)
+    }
+    await expect.poll(busiestKeys, POLL).toEqual(GROUPS.map(() => "b"))
 
     await using stranger = observeActivity([{ ...as("caller-shop"), group: "main" }])
     expect(await stranger.look()).toMatchObject({

@@ -48,7 +48,8 @@ interface Account {
   balance(): number
 }
 
-const KEYS = ["ada", "bob", "{a}cy", "{b}di"]
+/** The tag puts its actor in another partition of the group `bank`. */
+const KEYS = ["ada", "bob", "{e}cy", "di"]
 const SERVERS = ["server-n0", "server-n1", "server-n2"]
 const REPLICAS = ["replica-r0", "replica-r1", "replica-r2"]
 const POLL = { timeout: 60_000, interval: 200 }

@@ -67,7 +67,7 @@ export async function measureLoad(
   if (replicas.length === 0) return [{ unexamined: `no replica of group ${group} was reached` }]
   const names = replicas.map(({ replica }) => replica)
   await using activity = observeActivity([
-    { ...operatorConnectionOptionsOf(manifest), group, awaited: names },
+    { ...operatorConnectionOptionsOf(manifest), group, awaited: names, onlyActors: true },
   ])
   const [before] = await Promise.all([requestReplicaReports(connection, group, names), activity.look()])
   await sleep(MEASUREMENT_MS)

@@ -97,7 +97,7 @@ function observeBusiestActors(
       const awaited = (overviews[index]?.replicas ?? []).flatMap((one) =>
         replicaSupports(one, "Load") ? one.replica : [],
       )
-      return awaited.length === 0 ? [] : { ...query, awaited }
+      return awaited.length === 0 ? [] : { ...query, awaited, onlyActors: true }
     }),
   )
 }

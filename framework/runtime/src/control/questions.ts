@@ -169,12 +169,19 @@ export const ACTIVITY: Question<
   ActivityQuery & { readonly proof: string }
 > = {
   ...STATUS_SUBJECTS,
-  encodeRequest: ({ activity }, { id }, place) =>
-    padded(JSON.stringify({ query: id, activity, proof: operatorProofOf(id, place) })),
+  encodeRequest: ({ activity, onlyActors }, { id }, place) =>
+    padded(JSON.stringify({ query: id, activity, onlyActors, proof: operatorProofOf(id, place) })),
   decodeRequest(bytes) {
-    const { query: id, activity, proof } = decodeJson(bytes)
+    const { query: id, activity, onlyActors, proof } = decodeJson(bytes)
     if (typeof id !== "string" || typeof activity !== "object" || activity === null) return undefined
-    return { id, request: { activity: { ...activity }, proof: typeof proof === "string" ? proof : "" } }
+    return {
+      id,
+      request: {
+        activity: { ...activity },
+        onlyActors: onlyActors === true,
+        proof: typeof proof === "string" ? proof : "",
+      },
+    }
   },
   encodeAnswer: (report, id) => encodeJson({ query: id, ...report }),
   decodeAnswer(bytes, id) {

@@ -18,12 +18,14 @@ export function serveActivity(
     isShared: actors.some((one) => defineActor(one).mode.traits.executes === "all"),
   })
   const place = { connection, group: group.group, descriptor: group, replica }
-  serve(ACTIVITY, place, ({ activity, proof }, { id }) => {
+  serve(ACTIVITY, place, ({ activity, onlyActors, proof }, { id }) => {
     const sinceMs: unknown = activity[replica]
     const isWithheld = !isOperatorProof(proof, id, group)
     return {
       isWithheld,
-      ...recorder.report(typeof sinceMs === "number" ? sinceMs : 0),
+      ...(onlyActors === true
+        ? recorder.reportActors()
+        : recorder.report(typeof sinceMs === "number" ? sinceMs : 0)),
       ...(isWithheld && { calls: [], errors: [], actors: [] }),
     }
   })

@@ -2,6 +2,8 @@
 export interface ActivityQuery {
   /** The `clockMs` of each replica's previous report. The replica leaves out what that report has covered. */
   readonly activity: Readonly<Record<string, number>>
+  /** Asks only for `actors`, and starts no recording of calls. Ignored before 0.2.0. */
+  readonly onlyActors?: boolean
 }
 
 /** @internal One replica's answer to an {@link ActivityQuery}. Times are on the replica's clock. */

@@ -73,11 +73,12 @@ export class ExecutionObserver implements CommandObserver {
     if (isBuiltIn(member)) return false
     const { partition } = this.#options.place
     this.#activity.actors.count(partition, type, key)
-    return this.#activity.count(orderedMs ?? Date.now(), partition)
+    return this.#activity.isRecording && this.#activity.count(orderedMs ?? Date.now(), partition)
   }
 
   begin(command: TracedCommand): CommandTraceHandle {
-    if (!this.isWatching || isBuiltIn(command.member)) return new Execution(this.#tracer.begin(command))
+    if (!this.#activity.isRecording || isBuiltIn(command.member))
+      return new Execution(this.#tracer.begin(command))
     const id = this.#executionIdOf(command)
     const [timeMs, startMs] = [command.orderedMs ?? Date.now(), performance.now()]
     const waitedMs = Math.max(0, Date.now() - timeMs)

@@ -18,6 +18,8 @@ describe("the recorder of a replica's activity", () => {
   it("is watched from a query until nobody has asked for a while", () => {
     const recorder = new ActivityRecorder({ isAlwaysWatched: false, isShared: false })
     expect(recorder.isWatched).toBe(false)
+    recorder.reportActors()
+    expect([recorder.isWatched, recorder.isRecording]).toEqual([true, false])
     recorder.report(0)
     vi.advanceTimersByTime(WATCH_MS - 1)
     expect(recorder.isWatched).toBe(true)

@@ -24,7 +24,7 @@ const PATIENCE_MS = 700
 const GRACE_MS = 20
 const AWAITED_PATIENCE_MS = 2000
 
-interface ActivityOptions extends GroupStatusQueryOptions {
+interface ActivityOptions extends GroupStatusQueryOptions, Pick<ActivityQuery, "onlyActors"> {
   /** Running replicas for which every poll waits, and longer. A reader that looks only once must not miss the busiest. */
   readonly awaited?: ReadonlyArray<string>
 }
@@ -130,7 +130,7 @@ export class ActivityPoller {
     const reports = await ask(
       ACTIVITY,
       place,
-      { activity: this.#clocks },
+      { activity: this.#clocks, onlyActors: this.#options.onlyActors === true },
       {
         timeoutMs: this.#patienceMs,
         validate: (report): ActivityReport => ReportSchema.parse(report),

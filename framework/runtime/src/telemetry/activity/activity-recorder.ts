@@ -23,6 +23,8 @@ const BINS_PER_DOUBLING = 8
 export class ActivityRecorder {
   /** The only field that the execution of a command reads while nobody watches. */
   isWatched: boolean
+  /** False while operators watch only the busiest actors, which costs far less. */
+  isRecording: boolean
   actors = new ActorSampler()
   readonly #isAlwaysWatched: boolean
   readonly #isShared: boolean
@@ -32,9 +34,10 @@ export class ActivityRecorder {
   readonly #seconds = new Map<number, Second>()
   #watchedSinceMs = Date.now()
   #expiry: NodeJS.Timeout | undefined
+  #recordingExpiry: NodeJS.Timeout | undefined
 
   constructor(options: { readonly isAlwaysWatched: boolean; readonly isShared: boolean }) {
-    this.isWatched = this.#isAlwaysWatched = options.isAlwaysWatched
+    this.isWatched = this.isRecording = this.#isAlwaysWatched = options.isAlwaysWatched
     this.#isShared = options.isShared
   }
 
@@ -62,19 +65,18 @@ export class ActivityRecorder {
 
   /** Returns everything that has changed since `sinceMs`, and records calls for the next {@link WATCH_MS}. */
   report(sinceMs: number): Omit<ActivityReport, "isWithheld"> {
-    const clockMs = Date.now()
-    this.#watch(clockMs)
+    const summary = this.reportActors()
+    const { clockMs } = summary
+    this.#record(clockMs)
     const fromMs = sinceMs > clockMs ? 0 : sinceMs // the clock has gone back
     const firstMs = Math.max(fromMs, this.#watchedSinceMs, clockMs - ACTIVITY_SECONDS_MAX * 1000)
     for (let second = Math.floor(firstMs / 1000); second * 1000 < clockMs; second++)
       if (!this.#seconds.has(second)) this.#secondAt(second * 1000) // no calls
     const isNew = ({ changedMs }: { readonly changedMs: number }): boolean => changedMs >= fromMs
     return {
-      clockMs,
-      isShared: this.#isShared,
+      ...summary,
       calls: this.#calls.filter(isNew).map(({ item }) => item),
       errors: this.#errors.filter(isNew).map(({ item }) => item),
-      actors: this.actors.busiest(),
       seconds: [...this.#seconds.values()]
         .filter(isNew)
         .map(({ second, calls, partitions, isSampled, failed, bins }) => ({
@@ -91,12 +93,24 @@ export class ActivityRecorder {
     }
   }
 
-  #watch(nowMs: number): void {
+  /** Returns only the busiest actors, and samples them for the next {@link WATCH_MS}. */
+  reportActors(): Omit<ActivityReport, "isWithheld"> {
+    this.#watch()
+    const actors = this.actors.busiest()
+    return { clockMs: Date.now(), isShared: this.#isShared, actors, calls: [], errors: [], seconds: [] }
+  }
+
+  #record(nowMs: number): void {
     if (this.#isAlwaysWatched) return
-    if (!this.isWatched) {
-      this.#watchedSinceMs = nowMs
-      this.actors = new ActorSampler()
-    }
+    if (!this.isRecording) this.#watchedSinceMs = nowMs
+    this.isRecording = true
+    clearTimeout(this.#recordingExpiry)
+    this.#recordingExpiry = setTimeout(() => void (this.isRecording = false), WATCH_MS).unref()
+  }
+
+  #watch(): void {
+    if (this.#isAlwaysWatched) return
+    if (!this.isWatched) this.actors = new ActorSampler()
     this.isWatched = true
     clearTimeout(this.#expiry)
     this.#expiry = setTimeout(() => void (this.isWatched = false), WATCH_MS).unref()
