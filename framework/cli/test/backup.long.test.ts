@@ -220,7 +220,7 @@ describe("a signed project with a group of each mode", { timeout: 600_000 }, () 
         "--manifest",
         "untagged.yaml",
       ),
-    ).toMatchObject({ code: 3, stderr: expect.stringContaining("were placed with tags: true") })
+    ).toMatchObject({ code: 4, stderr: expect.stringContaining("Next: set tags: true") })
     await bank.succeed("restore", "--from-replicas", "--accept-loss")
     await bank.succeed("apply")
     const deposits = () =>

@@ -83,6 +83,8 @@ export async function restore(options: RestoreOptions): Promise<void> {
     const advice =
       cause instanceof SnapshotFailed ? "check the replicas" : "check the servers and their free space"
     const message = `the restore is not finished: ${errorMessageOf(cause).replace(" Nothing was changed.", "")}`
+    if (cause instanceof Failure && cause.kind === "refused")
+      throw new Failure("unfinished", message, cause.next)
     throw new Failure("unfinished", message, `${advice}, then run the same command again`)
   }
   if (archive !== undefined)
