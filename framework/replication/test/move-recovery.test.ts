@@ -48,10 +48,14 @@ it("swaps no voter while one that stays runs another build", () => {
 })
 
 describe("a move whose election waits for a silent replica", () => {
-  const stepWith = (lost: ReadonlyArray<ReplicaId>, inSync: ReadonlyArray<ReplicaId>): MoveStep => {
+  const stepWith = (
+    lost: ReadonlyArray<ReplicaId>,
+    inSync: ReadonlyArray<ReplicaId>,
+    inSyncMin = 1,
+  ): MoveStep => {
     const answer = { epoch: 5, applied: 9, durable: 0, term: { inSync, leased: false } }
     const progress = new Map([a, b, d].map((replica) => [replica, answer]))
-    const mode = primaryBackup({ replication: "synchronous", replicas: 3 })
+    const mode = primaryBackup({ replication: "synchronous", replicas: 3, inSyncMin })
     return nextMoveStep([a, b, d], { mode, roster, since: 1, progress, earlier: progress, lost })
   }
 
@@ -61,6 +65,10 @@ describe("a move whose election waits for a silent replica", () => {
 
   it("gives up a lost replica, and no other that is in sync", () => {
     expect(stepWith([c], [a, c, d])).toMatchObject({ roster: { voters: [a, b, d], standbys: [c] } })
+  })
+
+  it("keeps a quorum of voters", () => {
+    expect(stepWith([c], [a, b, c], 3)).toMatchObject({ roster: { voters: [a, b, d] } })
   })
 
   it("never gives up the last copy", () => {

@@ -58,7 +58,7 @@ export function nextMoveStep(target: ReadonlyArray<ReplicaId>, view: MoveView): 
     return { _tag: "Done" }
   const hasPrimary = view.mode.traits.decides === "primary"
   // During an election, a new roster would give up the data of the replicas that the last one has removed.
-  if (hasPrimary && primaryOf(view) === undefined) return nextElectionStep(view)
+  if (hasPrimary && primaryOf(view) === undefined) return nextElectionStep(target, view)
   const [unready] = without(joining, unlisted).flatMap((replica) => whyUnfit(replica, view) ?? [])
   if (unready !== undefined) return wait(unready)
   // Loading a large state blocks a replica. Its other partitions mask one such replica, but not several.
@@ -106,15 +106,18 @@ function nextVotingStep(target: ReadonlyArray<ReplicaId>, view: MoveView): MoveS
 }
 
 /** An election can need every in-sync replica. A roster ends the wait for those that it does not name as voters. */
-function nextElectionStep(view: MoveView): MoveStep {
-  const { roster, progress, lost = [] } = view
+function nextElectionStep(target: ReadonlyArray<ReplicaId>, view: MoveView): MoveStep {
+  const { mode, roster, progress, lost = [] } = view
   const [latest] = [...progress.values()].toSorted((a, b) => b.applied - a.applied)
   const inSync = latest?.epoch === roster.epoch ? (latest.term?.inSync ?? []) : []
   const silent = inSync.filter((replica) => progress.get(replica)?.term === undefined)
   if (silent.length === 0) return wait("the partition has no primary")
-  if (silent.length === inSync.length || without(silent, lost).length > 0)
+  const staying = without([...new Set([...roster.voters, ...inSync])], silent)
+  // Readers of the log reject a roster with fewer voters than a quorum.
+  const added = without(target, [...staying, ...silent]).slice(0, Math.max(0, mode.quorum - staying.length))
+  const voters = [...staying, ...added]
+  if (silent.length === inSync.length || voters.length < mode.quorum || without(silent, lost).length > 0)
     return wait(`the partition has no primary, and its election may wait for ${silent.join(", ")}`)
-  const voters = without([...new Set([...roster.voters, ...inSync])], silent)
   return reconfigure(view, voters, without([...roster.voters, ...roster.standbys], voters))
 }
 

@@ -80,6 +80,11 @@ export class SimulatedMover {
     return this.#hosts.some(({ isDead, name }) => isDead && this.#run?.target.includes(name))
   }
 
+  /** The operator then keeps watching, and removes the dead voter without a replacement if it must. */
+  get #mayBlockElection(): boolean {
+    return this.#world.mode.traits.decides === "primary" && this.needsDeadHost
+  }
+
   #ask(run: Run): void {
     const { network, schedule } = this.#world
     const { progress } = run
@@ -94,7 +99,7 @@ export class SimulatedMover {
       this.#step(run)
       run.earlier = progress
       run.progress = new Map()
-      if (this.waits !== undefined) this.#ask(run)
+      if (this.waits !== undefined || this.#mayBlockElection) this.#ask(run)
     })
   }
 
@@ -113,7 +118,10 @@ export class SimulatedMover {
     if (operator.stated !== operator.copy) return operator.publishCopy()
     const isSlow = ++run.steps % SLOW_STEPS === 0
     const lost = this.#hosts.filter(({ isDead }) => isDead && isSlow).map(({ name }) => name)
-    const step = nextMoveStep(run.target, {
+    const isLed = [...run.progress.values()].some(({ term }) => term?.leased)
+    const target =
+      this.#mayBlockElection && !isLed ? run.target.filter((name) => !lost.includes(name)) : run.target
+    const step = nextMoveStep(target, {
       ...run,
       mode,
       lost,

@@ -36,7 +36,14 @@ export const REPLICA_FAULTS = [
 export const CLIENT_FACING_REPLICA_FAULTS = ["disk-slow", "aside", "stop"] as const
 
 /** Faults that destroy data on a disk. */
-export const DISK_LOSS_FAULTS: ReadonlySet<string> = new Set(["disk-lost", "disk-rotten", "disk-rolled-back"])
+export const DISK_LOSS_FAULTS: ReadonlySet<string> = new Set([
+  "disk-lost",
+  "disk-rotten",
+  "disk-rolled-back",
+  "zone-lost",
+  "zone-dead",
+  "replica-dead",
+])
 
 export const LOG_AND_CLIENT_FAULTS = [
   "log-away",

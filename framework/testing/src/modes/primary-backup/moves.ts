@@ -53,7 +53,7 @@ export class MovesRun extends PrimaryBackupRun implements PoolHooks {
     const budget = this.faultBudget
     if (!budget.isSpare(...victims) || !this.#leavesQuorum(fault)) return
     happen(fault, (end) => {
-      for (const index of victims) budget.begin(fault.kind === "zone-down" ? "crash" : "disk-lost", index)
+      for (const index of victims) budget.begin(fault.kind, index)
       end(() => victims.forEach((index) => budget.end(index)))
       this.operator.strike(fault)
     })
@@ -76,6 +76,9 @@ export class MovesRun extends PrimaryBackupRun implements PoolHooks {
   #leavesQuorum({ kind }: PrimaryBackupFault): boolean {
     if (!kind.endsWith("-dead")) return true
     const { mode, scenario } = this.world
+    // The winner of an asynchronous election may be the only replica in sync, and nobody can succeed it then.
+    const isLed = this.operator.hosts.some(({ progress }) => progress?.term?.leased)
+    if (scenario.setting.replication === "asynchronous" && !isLed) return false
     const deaths = new Set(this.operator.hosts.flatMap(({ isDead, zone }) => (isDead ? zone : []))).size
     const isReplaceable = deaths === 0 && (kind === "replica-dead" || scenario.pool.zones > mode.replicas)
     return isReplaceable || deaths < mode.replicas - mode.quorum
