@@ -2,7 +2,7 @@ import { readdirSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { appendRosterChange, openConnection, proposeRoster } from "@lockstep/nats"
-import { changeMembership, compactGroup, placeGroup, truncateLogs } from "lockstep"
+import { changeMembership, compactGroup, placeGroup } from "lockstep"
 import { expect, it } from "vitest"
 import { counterOf, MODES } from "../bench/counter.ts"
 import { HostGroup } from "../groups/hosts.ts"
@@ -16,7 +16,9 @@ it.concurrent.for(["state machine", "synchronous"] as const)(
   async (name) => {
     const mode = MODES[name]
     const Counter = counterOf(mode)
-    await using group = await HostGroup.start([Counter], { create: { partitions: 4 } })
+    await using group = await HostGroup.start([Counter], {
+      create: { partitions: 4, checkpointEveryBatches: 20 },
+    })
     const options = { servers: group.server.url, mode, voters: 3 }
     await using busy = await group.connect()
     await using idle = await group.connect()
@@ -44,16 +46,17 @@ it.concurrent.for(["state machine", "synchronous"] as const)(
       expect(status.filter(({ term }) => term?.isPrimary).length).toBeLessThanOrEqual(1)
     }
 
-    await truncateLogs({ ...options, marginEntries: 0 })
     await group.stop("r0")
     await placeGroup({ ...options, replicas: names(3, 4, 5) })
-    await group.start("r0")
+    const events: Array<string> = []
+    await group.start("r0", { onEvent: ({ event }) => void events.push(event) })
     await expect.poll(() => names(0, 1, 2).flatMap(storedBy), { timeout: 20_000 }).toEqual([])
     expect(group.host("r0")).toMatchObject({ live: true, caughtUp: true, status: [] })
 
     await expect(changeMembership({ ...options, voters: names(0, 1, 2) })).rejects.toThrow(/is placed/)
     await changeMembership({ ...options, partition: 2, voters: names(0, 4, 5) })
     expect(storedBy("r0")).toEqual([2])
+    expect(events).toContain("installed") // from a checkpoint, and not from the first entry
     load.isOver = true
     await loading
     for (const key of KEYS) expect(await idle.actor(Counter, key).read()).toBe(load.rounds)

@@ -1,4 +1,5 @@
 import { globSync, readFileSync, rmSync } from "node:fs"
+import { createInterface } from "node:readline"
 import { setTimeout as sleep } from "node:timers/promises"
 import { pathToFileURL } from "node:url"
 import { findFreePorts } from "@lockstep/nats"
@@ -8,6 +9,7 @@ import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { survey } from "../../operator/src/readers/status/survey.ts"
 import { Deployed } from "./deployed.ts"
+import { writeManifest } from "./supervisor.ts"
 
 const ACTORS = `import { Command, primaryBackup, Query, Replicated, stateMachine, Workflow } from "lockstep"
 class Account {
@@ -53,6 +55,8 @@ const {
   ]
 } = await import(pathToFileURL(project.path("old/actors.js")).href)
 
+const add = (totals: Array<number>, index: number, amount: number) =>
+  (totals[index] = (totals[index] ?? 0) + amount)
 const operator = () => operatorConnectionOptionsOf(readManifest(project.path("lockstep.yaml")))
 const connectCaller = () =>
   connect({
@@ -62,9 +66,9 @@ const connectCaller = () =>
     limits: { deadlineMs: 90_000 },
   })
 
-async function setPool(...numbers: Array<number>) {
+function withPool(...numbers: Array<number>) {
   const replicas = numbers.map((i) => ({ name: `r${i}`, host: `127.0.0.${i + 1}`, zone: "abc"[i % 3] }))
-  manifest = await bank.render({ ...manifest, replicas })
+  return { ...manifest, replicas }
 }
 
 /** The replica of each stored copy of a partition. */
@@ -92,10 +96,10 @@ function startLoad(client: Awaited<ReturnType<typeof connectCaller>>) {
     loop(async (from) => {
       const to = (from + 5) % KEYS.length
       runs.push(await client.actor(Account, `k${from}`).pay(`k${to}`, from + 1))
-      cents[from]! -= from + 1
-      cents[to]! += from + 1
+      add(cents, from, -from - 1)
+      add(cents, to, from + 1)
     }),
-    loop(async (i) => expect(await client.actor(Till, `k${i}`).ring()).toBe(++counts[i]!)),
+    loop(async (i) => expect(await client.actor(Till, `k${i}`).ring()).toBe(add(counts, i, 1))),
   ])
   const stop = async () => {
     over.abort()
@@ -105,7 +109,7 @@ function startLoad(client: Awaited<ReturnType<typeof connectCaller>>) {
 }
 
 it("a signed pool grows from 3 to 9 replicas and shrinks to 6, under load and kills", async () => {
-  await setPool(0, 1, 2)
+  manifest = await bank.render(withPool(0, 1, 2))
   supervisor.start()
   await bank.succeed("apply")
   await using client = await connectCaller()
@@ -117,7 +121,7 @@ it("a signed pool grows from 3 to 9 replicas and shrinks to 6, under load and ki
   })()
   await using load = startLoad(client)
 
-  await setPool(0, 1, 2, 3, 4, 5, 6, 7, 8)
+  await bank.render(withPool(0, 1, 2, 3, 4, 5, 6, 7, 8))
   supervisor.reload()
   supervisor.start()
   using killed = project.start("apply")
@@ -130,7 +134,7 @@ it("a signed pool grows from 3 to 9 replicas and shrinks to 6, under load and ki
   expect(new Set(storedCopies()).size).toBe(9)
 
   // One of the three machines that leave is dead.
-  await setPool(3, 4, 5, 6, 7, 8)
+  await writeManifest(project, withPool(3, 4, 5, 6, 7, 8))
   await supervisor.stop("replica-r0", "SIGKILL")
   supervisor.process("server-n1").kill("SIGKILL")
   expect(await bank.succeed("apply")).toContain("bank: place each partition on 3 of 6 replicas: move 1 of 3")
@@ -158,14 +162,28 @@ it("the gateway has followed, and the operator's commands see every partition", 
   await bank.succeed("skip", "--lift")
 }, 120_000)
 
-it("an upgrade restarts the pool, and keeps its placement", async () => {
+it("an upgrade restarts replicas together that share no partition, and keeps the placement", async () => {
   const before = (await bank.survey()).rosters
-  const { code, stderr } = await bank.upgrade(
-    ACTORS.replace("return this.cents", "return 0 + this.cents"),
+  project.write("actors.js", ACTORS.replace("return this.cents", "return 0 + this.cents"))
+  using upgrade = project.start(
+    "upgrade",
+    "--watch",
+    "0",
     "--min-calls",
     "0",
-  ).ended
-  expect(code, stderr).toBe(0)
+    "--restart",
+    "echo activate {replica} {release}",
+  )
+  const waves: Array<Array<string>> = []
+  createInterface(upgrade.child.stderr).on("line", (line) => void bank.obey(line))
+  // The command prints a restart once the replica is ready again.
+  bank.beforeRestart = async (name) =>
+    void (waves[upgrade.output.stdout.match(/^restart/gm)?.length ?? 0] ??= []).push(name)
+  expect(await upgrade.ended).toMatchObject({ code: 0 })
+  const together = waves.filter(({ length }) => length > 1)
+  expect(together).not.toEqual([])
+  for (const { voters } of before)
+    for (const wave of together) expect(voters.filter((voter) => wave.includes(voter))).toHaveLength(1)
   expect((await bank.survey()).rosters).toEqual(before)
   await expectBalances()
 }, 300_000)

@@ -1,3 +1,4 @@
+import { planPrimaries } from "@lockstep/replication"
 import { copiesPerZoneMaxOf, type ManifestServer, zoneOf } from "../manifest/manifest.ts"
 
 /** The servers that store one log. */
@@ -36,35 +37,14 @@ export function planCopyMoves(
 
 /** Returns the changes of leader after which the servers lead as equal a number of logs as their copies allow. */
 export function planLeaderMoves(logs: ReadonlyArray<LogPlacement>): ReadonlyArray<LogMove> {
-  const leaders = new Map(logs.map(({ stream, leader }) => [stream, leader]))
-  for (let chain = findChain(logs, leaders); chain.length > 0; chain = findChain(logs, leaders))
-    for (const { stream, to } of chain) leaders.set(stream, to)
-  return logs.flatMap(({ stream, leader: from }) => {
-    const to = leaders.get(stream)
-    return from === undefined || to === undefined || from === to ? [] : { stream, from, to }
+  const led = logs.flatMap(({ stream, leader, holders }) =>
+    leader === undefined ? [] : { stream, primary: leader, candidates: holders },
+  )
+  const planned = planPrimaries(led)
+  return led.flatMap(({ stream, primary: from }, index) => {
+    const to = planned[index] ?? from
+    return from === to ? [] : { stream, from, to }
   })
-}
-
-/** Returns a shortest chain of handovers from a server to one that leads at least two logs fewer. */
-function findChain(
-  logs: ReadonlyArray<LogPlacement>,
-  leaders: ReadonlyMap<string, string | undefined>,
-): ReadonlyArray<LogMove> {
-  const led = Map.groupBy(logs, ({ stream }) => leaders.get(stream))
-  const loadOf = (server: string): number => led.get(server)?.length ?? 0
-  const starts = [...led.keys()].filter((name) => name !== undefined)
-  for (const start of starts.toSorted((a, b) => loadOf(b) - loadOf(a))) {
-    const chains = new Map<string, ReadonlyArray<LogMove>>([[start, []]])
-    // a breadth-first search: the loop also visits the entries that it adds
-    for (const [from, chain] of chains) {
-      if (loadOf(from) < loadOf(start) - 1) return chain
-      const steps = (led.get(from) ?? []).flatMap(({ stream, holders }) =>
-        holders.map((to) => ({ stream, from, to })),
-      )
-      for (const step of steps) chains.set(step.to, chains.get(step.to) ?? [...chain, step])
-    }
-  }
-  return []
 }
 
 /** The copies of all logs, as the moves so far leave them. */

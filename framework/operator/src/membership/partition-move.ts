@@ -9,6 +9,7 @@ import {
   readRosterFromStreamMetadata,
   readStreamState,
   streamName,
+  truncateLog,
 } from "@lockstep/nats"
 import {
   encodeCheckpointRequest,
@@ -16,7 +17,8 @@ import {
   nextMoveStep,
   type ReplicationMode,
 } from "@lockstep/replication"
-import { agree, ask, HAND_OVER, MOVE, type MoveAnswer } from "@lockstep/runtime"
+import { agree, ask, HAND_OVER, MOVE, type MoveAnswer, until } from "@lockstep/runtime"
+import { readCertificates } from "../logs/log-certificates.ts"
 import { appendAsOperator } from "../logs/log-padding.ts"
 import { copyUntilCurrent, MembershipConflict } from "./roster-commit.ts"
 
@@ -44,6 +46,8 @@ export class PlacementUnfinished extends Error {
 export interface MoveOptions {
   readonly mode: ReplicationMode
   readonly voters: ReadonlyArray<ReplicaId>
+  /** Dead replicas that the operator has removed. An election does not wait for their data. */
+  readonly lost: ReadonlyArray<ReplicaId>
   /** The time that one step may take. */
   readonly deadlineMs: number
   /** Called every few seconds while a step waits. */
@@ -53,6 +57,9 @@ export interface MoveOptions {
 const POLL_MS = 50
 const ANSWER_TIMEOUT_MS = 1000
 const NOTICE_MS = 5000
+const CHECKPOINT_WAIT = { timeoutMs: 10_000, intervalMs: 200 }
+/** A primary's log has a renewal among this many last entries. */
+const RENEWAL_ENTRIES = 100
 
 /** Brings a partition of a placed group to its new voters. Rejects with PlacementUnfinished or MembershipConflict. */
 export function movePartition(connection: Connection, log: LogRef, options: MoveOptions): Promise<void> {
@@ -70,6 +77,7 @@ class PartitionMove {
   #answers: ReadonlyMap<string, MoveAnswer> = new Map()
   /** Also those that have left during this move, because the question makes them delete their files. */
   readonly #members = new Set<ReplicaId>()
+  #isShortened = false
   #epoch = 0
   #stepStartMs = performance.now()
   #noticedMs = performance.now()
@@ -111,7 +119,17 @@ class PartitionMove {
       await this.#settle(later)
       return { _tag: "Wait", why: "the stream's metadata lacks the latest roster" }
     }
-    const step = nextMoveStep(voters, { mode, roster, since, progress, earlier })
+    const lost = pace === "slow" ? this.#options.lost : []
+    const step = nextMoveStep(voters, { mode, roster, since, progress, earlier, lost })
+    if (
+      step._tag === "Reconfigure" &&
+      !this.#isShortened &&
+      voters.some((voter) => !this.#members.has(voter))
+    ) {
+      this.#isShortened = true
+      await this.#shortenLog(roster)
+      return this.#advance("timely")
+    }
     if (step._tag === "Reconfigure") return this.#reconfigure(step.roster)
     if (step._tag === "HandOver")
       await ask(HAND_OVER, { connection, ...log }, step.to, { timeoutMs: POLL_MS })
@@ -119,6 +137,22 @@ class PartitionMove {
       await appendAsOperator(connection, log, encodeCheckpointRequest())
     if (step._tag === "Done") await proposeRoster(connection, log, undefined)
     return step
+  }
+
+  /** A new replica replays a complete log, however long. Truncation makes it copy a checkpoint instead. */
+  async #shortenLog(roster: Roster): Promise<void> {
+    const [connection, log, { mode }] = [this.#connection, this.#log, this.#options]
+    const isVoted = mode.traits.decides === "votes"
+    const from = isVoted
+      ? await appendAsOperator(connection, log, encodeCheckpointRequest())
+      : Math.max(1, slowestOf(this.#answers) - RENEWAL_ENTRIES)
+    const { certificates, firstSeq } = await until(() => readCertificates(connection, log, mode, from), {
+      ...CHECKPOINT_WAIT,
+      isDone: (found) => !isVoted || found.certificates.durable !== undefined,
+    })
+    // Voters that lag keep their entries.
+    const below = Math.min(certificates.durable?.seq ?? 0, slowestOf(await this.#ask(roster)))
+    if (below > firstSeq) await truncateLog(connection, log, below)
   }
 
   async #reconfigure(next: Roster): Promise<MoveStep> {
@@ -177,4 +211,8 @@ class PartitionMove {
     })
     return agree(new Map(later), this.#options.mode.quorum)
   }
+}
+
+function slowestOf(answers: ReadonlyMap<string, MoveAnswer>): number {
+  return answers.size === 0 ? 0 : Math.min(...Array.from(answers.values(), ({ applied }) => applied))
 }

@@ -124,11 +124,15 @@ export async function carryOutPlacement(
   for (const wave of wavesOf(plan)) {
     const running = wave.map(async (move) => {
       const { partition, voters } = move
+      const { standbys = [] } = group.rosters[partition] ?? {}
+      const lost = [...move.leaving, ...standbys].filter(
+        (one) => !pool.replicas.includes(one) && !reports.has(one),
+      )
       const onWait = (obstacle: string): void => onProgress?.(`Partition ${partition} waits: ${obstacle}`)
       await movePartition(
         connection,
         { group: group.group, partition },
-        { mode: pool.mode, voters, deadlineMs, onWait },
+        { mode: pool.mode, voters, lost, deadlineMs, onWait },
       )
       onProgress?.(`Moved ${describeMove(move)} (${++moved} of ${moves.length})`)
     })
@@ -182,7 +186,7 @@ async function checkReplicas(
   const reports = await askForReports(
     connection,
     group.group,
-    moves.flatMap(({ voters }) => voters),
+    moves.flatMap(({ voters, leaving }) => voters.concat(leaving)),
   )
   for (const { partition, voters, joining, leaving } of moves) {
     const obstacles = [...voters, ...leaving].flatMap((replica) => {

@@ -1,16 +1,16 @@
-import { invariant, type ReplicaId } from "@lockstep/core"
+import { invariant } from "@lockstep/core"
 
 /** A partition's primary, and the replicas that can take its role now. */
-export interface PrimaryChoice {
-  readonly primary: ReplicaId
-  readonly candidates: ReadonlyArray<ReplicaId>
+export interface PrimaryChoice<Name> {
+  readonly primary: Name
+  readonly candidates: ReadonlyArray<Name>
 }
 
 /**
  * Returns the primary that each partition should have, so that the roles are spread as evenly as the candidates
- * allow. Primaries that are already spread evenly stay.
+ * allow. Primaries that are already spread evenly stay. The same plan serves the leaders of logs.
  */
-export function planPrimaries(partitions: ReadonlyArray<PrimaryChoice>): ReadonlyArray<ReplicaId> {
+export function planPrimaries<Name>(partitions: ReadonlyArray<PrimaryChoice<Name>>): ReadonlyArray<Name> {
   const plan = partitions.map(({ primary, candidates }) => ({ primary, candidates }))
   for (;;) {
     const roles = Map.groupBy(plan, ({ primary }) => primary)
@@ -23,13 +23,13 @@ export function planPrimaries(partitions: ReadonlyArray<PrimaryChoice>): Readonl
 }
 
 /** Finds the shortest chain of hand-overs that passes one role of `start` to a replica with at least two fewer. */
-function findRelief<Choice extends PrimaryChoice>(
-  start: ReplicaId,
-  roles: ReadonlyMap<ReplicaId, ReadonlyArray<Choice>>,
-): ReadonlyArray<{ readonly partition: Choice; readonly to: ReplicaId }> | undefined {
+function findRelief<Name, Choice extends PrimaryChoice<Name>>(
+  start: Name,
+  roles: ReadonlyMap<Name, ReadonlyArray<Choice>>,
+): ReadonlyArray<{ readonly partition: Choice; readonly to: Name }> | undefined {
   const count = roles.get(start)?.length
   invariant(count !== undefined, "only a primary needs relief")
-  const chains = new Map<ReplicaId, ReadonlyArray<{ partition: Choice; to: ReplicaId }>>([[start, []]])
+  const chains = new Map<Name, ReadonlyArray<{ partition: Choice; to: Name }>>([[start, []]])
   for (const [replica, chain] of chains) {
     const own = roles.get(replica) ?? []
     if (own.length <= count - 2) return chain
