@@ -13,7 +13,7 @@ it("a client reads the roster as soon as none of the voters that it knows has an
   })
   client.step({
     _tag: "Submit",
-    calls: [{ type: "A", key: "a", member: "m", args: sliceOf(encode([])) }],
+    calls: [{ type: "A", key: "a", member: "m", trace: undefined, args: sliceOf(encode([])) }],
     nowMs: 0,
   })
   expect(client.step({ _tag: "Flush", nowMs: 0 })).not.toContainEqual({ _tag: "Refresh" })
