@@ -53,7 +53,10 @@ it("spreads the logs and their leaders over added servers, although apply is kil
 }, 300_000)
 
 async function electEverywhere(manifestFile: string, preferred: string): Promise<void> {
-  await using connection = await openConnection(operatorConnectionOptionsOf(readManifest(manifestFile)))
+  await using connection = await openConnection({
+    ...operatorConnectionOptionsOf(readManifest(manifestFile)),
+    name: "test",
+  })
   for (const stream of ["LOG_bank_0", "LOG_bank_1"]) {
     const elect = async (): Promise<string | undefined> => {
       await request(connection, `${STEP_DOWN_API}.${stream}`, { placement: { preferred } })
