@@ -31,7 +31,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
     name: "epoch-not-bound",
     bug: "a client counts votes from any epoch",
     file: INBOX,
-    find: 'if (statement.epoch > this.#roster.epoch) return "later"\n      const counts = statement.epoch === this.#roster.epoch && ',
+    find: 'if (statement.epoch > this.#roster.epoch) {\n        if (this.#claims.size < ROSTER_REPLICAS_MAX) this.#claims.set(from, statement.epoch)\n        return "later"\n      }\n      const counts = statement.epoch === this.#roster.epoch && ',
     replace: "const counts = ",
     seed: 20,
     seedsMax: 500,
