@@ -32,7 +32,7 @@ export const PLACEMENT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "isListed || roster.epoch <= recordedEpoch",
     replace: "isListed",
     mode: "moves",
-    seed: 3,
+    seed: 5,
     seedsMax: 100,
   },
   {

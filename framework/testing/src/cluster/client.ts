@@ -79,6 +79,7 @@ interface SimulatedClientOptions {
   /** Returns whether the simulated NATS server believes that the replica is subscribed to client requests. */
   readonly isListening: (replica: ReplicaId) => boolean
   readonly copiedRoster: () => Roster
+  readonly announcedRoster?: () => Roster | undefined
 }
 
 interface PendingCall extends SubmittedCall {
@@ -217,14 +218,14 @@ export class SimulatedClient {
   }
 
   #refreshRoster(): void {
-    const { name, network, log, copiedRoster } = this.#options
+    const { name, network, log, copiedRoster, announcedRoster } = this.#options
     const incarnation = this.#incarnation
     network.send(name, "log", "asks who votes", "datagram", () => {
       if (log.isUnavailable) return
-      const [roster, isLogBusy] = [copiedRoster(), log.isBusy]
+      const [roster, proposed, isLogBusy] = [copiedRoster(), announcedRoster?.(), log.isBusy]
       network.send("log", name, "who votes", "datagram", () => {
         if (incarnation === this.#incarnation)
-          this.#step({ _tag: "Roster", roster, isLogBusy, nowMs: this.#nowMs() })
+          this.#step({ _tag: "Roster", roster, proposed, isLogBusy, nowMs: this.#nowMs() })
       })
     })
   }

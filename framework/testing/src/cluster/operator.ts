@@ -81,6 +81,8 @@ export class SimulatedOperator {
    * holds the initial roster, which has no log entry.
    */
   copySince: number | undefined
+  /** The next roster, which a move writes to the metadata before its entry. The log may never take it. */
+  announced: Roster | undefined
   /** Number of roster changes that took effect. */
   changes = 0
   /** All rosters sent to the log, including those still in flight. */
@@ -162,6 +164,7 @@ export class SimulatedOperator {
     this.#earlierCopies.push({ roster: this.copy, rosterSince: this.copySince })
     this.copy = this.#readLog()
     this.copySince = this.#since
+    if (this.announced?.epoch === this.copy.epoch) this.announced = undefined
   }
 
   #propose(roster: Roster, { copiedAfterMs }: Pick<MembershipChange, "copiedAfterMs">): void {

@@ -154,6 +154,7 @@ export class SimulatedMover {
 
   #reconfigure(roster: Roster): void {
     const listed = this.#hosts.filter(({ isListed }) => isListed)
+    this.#world.operator.announced = roster
     this.#world.operator.append(roster)
     for (const host of listed) if (!host.isListed) this.#hooks.onDropped(host)
   }

@@ -226,6 +226,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
       toReplica: (from, replica, bytes) => this.#toReplica(from, replica, bytes),
       isListening: (asked) => this.replicas.some(({ replica, protocol }) => replica === asked && protocol),
       copiedRoster: () => (this.modeRun.operator ?? this.operator).copy,
+      announcedRoster: () => this.operator.announced,
     })
   }
 
