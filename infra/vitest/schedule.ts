@@ -5,6 +5,7 @@
 export const BUSY = [
   "framework/cli/test/upgrade-project.long.test.ts",
   "framework/cli/test/backup.long.test.ts",
+  "framework/cli/test/placement.long.test.ts",
   "test/integration/checkpoints.long.test.ts",
   "framework/cli/test/signed.long.test.ts",
   "framework/cli/test/upgrade.long.test.ts",

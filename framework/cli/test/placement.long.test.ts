@@ -99,7 +99,15 @@ function startLoad(client: Awaited<ReturnType<typeof connectCaller>>) {
       add(cents, from, -from - 1)
       add(cents, to, from + 1)
     }),
-    loop(async (i) => expect(await client.actor(Till, `k${i}`).ring()).toBe(add(counts, i, 1))),
+    // A killed primary leaves the outcome of its calls unknown, until the caller retries.
+    loop(async (i) =>
+      expect(
+        await client
+          .actor(Till, `k${i}`)
+          .ring()
+          .catch((error) => client.retry(error)),
+      ).toBe(add(counts, i, 1)),
+    ),
   ])
   const stop = async () => {
     over.abort()

@@ -67,6 +67,7 @@ beforeAll(async () => {
     return {
       deployment,
       candidate: await candidateBuildOf(actors),
+      isPlaced: false,
       build: "",
       release: undefined,
       before,

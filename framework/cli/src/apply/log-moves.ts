@@ -7,7 +7,7 @@ import { type Deployment, retryWhileUnavailable, waitUntilClear } from "../deplo
 import { STEP_DOWN_API } from "../keys/permissions.ts"
 import { MOVE_API } from "../keys/system-user.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
-import { copiesPerZoneMaxOf, type Manifest, zoneOf } from "../manifest/manifest.ts"
+import { isCrowded, type Manifest } from "../manifest/manifest.ts"
 import { printStderr } from "../subcommand.ts"
 import { type LogMove, type LogPlacement, planCopyMoves, planLeaderMoves } from "./log-planner.ts"
 import { type Cluster, connectAsSystemUser, request } from "./servers.ts"
@@ -48,7 +48,7 @@ export async function planLogMoves(groups: ReadonlyArray<Deployment>): Promise<R
     }))
   const problem = `no log was moved, because these servers are stopped or have an older configuration: ${untagged.join(", ")}`
   const next = "run lockstep render, start or reload the servers, then run the same command again"
-  const crowded = logs.find((log) => isCrowded(cluster.manifest, log))
+  const crowded = logs.find(({ holders }) => isCrowded(servers, holders))
   if (crowded !== undefined)
     throw new Failure(
       "unfinished",
@@ -133,14 +133,6 @@ async function findUntaggedServers({ connection, manifest }: Cluster): Promise<R
   })
   await until(() => untagged.size === 0, { timeoutMs: SERVERS_TIMEOUT_MS })
   return [...untagged]
-}
-
-function isCrowded({ log: { servers } }: Manifest, { holders }: LogPlacement): boolean {
-  const zones = Map.groupBy(
-    servers.filter(({ name }) => holders.includes(name)),
-    zoneOf,
-  )
-  return [...zones.values()].some(({ length }) => length > copiesPerZoneMaxOf(servers, holders.length))
 }
 
 /** Keeps the order of each log's moves, and never puts two of them into one batch. */

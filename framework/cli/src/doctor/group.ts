@@ -1,6 +1,6 @@
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { partitionReportIn } from "@lockstep/runtime"
-import type { Manifest } from "../manifest/manifest.ts"
+import { isCrowded, type Manifest } from "../manifest/manifest.ts"
 import type { DoctorFinding } from "./finding.ts"
 import { FULL_DISK_REMEDY, type ServerReport } from "./servers.ts"
 
@@ -13,7 +13,7 @@ const SKEW_MS_MAX = 1000
 const MARGIN_MS = 5000
 
 export function* checkLogCopies(
-  { log }: Manifest,
+  { log, existingCluster }: Manifest,
   { logs, replicas }: GroupStatusSnapshot,
 ): Generator<DoctorFinding> {
   for (const { partition, copiesWanted, copies: all } of logs) {
@@ -27,6 +27,12 @@ export function* checkLogCopies(
       yield {
         found: `only ${current.length} of ${copiesWanted} copies of the log of partition ${partition} are up to date (${current.join(", ")})`,
         remedy: `start the servers whose copy of the log is out of date; do not restart any other server until all copies are up to date. ${FULL_DISK_REMEDY}`,
+      }
+    const holders = all.map(({ server }) => server)
+    if (existingCluster === undefined && isCrowded(log.servers, holders))
+      yield {
+        found: `the log of partition ${partition} has too many copies in one zone (its servers are ${holders.join(", ")})`,
+        remedy: "lockstep apply",
       }
     const damaged = replicas.flatMap((report) => partitionReportIn(report, partition)?.log?.damaged ?? [])
     for (const server of new Set(damaged.map((copy) => copy.server)))

@@ -101,6 +101,15 @@ export function copiesPerZoneMaxOf(servers: ReadonlyArray<Located>, copies: numb
   return rounds.toSorted((a, b) => a - b)[copies - 1] ?? copies
 }
 
+/** Whether one zone holds more of a log's copies than the servers make necessary. */
+export function isCrowded(servers: ReadonlyArray<ManifestServer>, holders: ReadonlyArray<string>): boolean {
+  const zones = Map.groupBy(
+    servers.filter(({ name }) => holders.includes(name)),
+    zoneOf,
+  )
+  return [...zones.values()].some(({ length }) => length > copiesPerZoneMaxOf(servers, holders.length))
+}
+
 export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || /^127(\.\d{1,3}){3}$/.test(host)
 }

@@ -159,12 +159,12 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     all.history.commit(openedPartitionsOf(all, hosted.all))
     serveClassCensus(all, hosted)
     for (const detail of classWarningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
-    if (needsLog(options)) placement.start()
-    else parts.push(watchRosters(all, hosted))
     watch = new LogStatusPoller(connection, group, onEvent, {
       isHosted: (one) => hosted.get(one) !== undefined,
     })
     const running = hostOf({ ...all, watch, hosted, drain, forbidden })
+    if (needsLog(options)) placement.start(running)
+    else parts.push(watchRosters(all, hosted))
     const backups = new RunningState(all, hosted, (detail) => {
       void drain().then(() => notifyListener(options.onEvent, { event: "retired", detail }))
     })

@@ -29,9 +29,7 @@ export class LoadTurn {
     if (this.#hasBegun) return
     this.#hasBegun = true
     await until(() => this.#tryLock(), TURN_WAIT).catch(() => undefined) // the other group's log is unavailable
-    if (this.#lock === undefined) return
-    await until(() => this.#otherGroups().map(handOverAll).every(Boolean), GROUPS_WAIT)
-    await sleep(SETTLE_MS)
+    if (this.#lock !== undefined) await handOverPrimaries(this.#otherGroups)
   }
 
   /** Lets the next replica begin, once this one counts again in its other groups. */
@@ -52,6 +50,14 @@ export class LoadTurn {
     this.#lock = await tryLockStream(this.#connection, { stream, name: "lockstep-load" })
     return this.#lock !== undefined
   }
+}
+
+/** Hands over the primary's role before work that may block the thread for longer than a lease. */
+export async function handOverPrimaries(groups: () => ReadonlyArray<GroupHost>): Promise<void> {
+  const isFree = (): boolean => groups().map(handOverAll).every(Boolean)
+  if (isFree()) return
+  await until(isFree, GROUPS_WAIT)
+  await sleep(SETTLE_MS)
 }
 
 /** Returns true if nothing was left to hand over. */

@@ -6,6 +6,8 @@ import { MOVE, type MoveAnswer, type MoveRequest } from "../control/questions.ts
 import { serve } from "../control/serve.ts"
 import { PlacementMarker } from "../storage/placement-marker.ts"
 import type { GroupSetup, HostedPartitions } from "./hosted-partitions.ts"
+import { handOverPrimaries } from "./load-turn.ts"
+import type { GroupHost } from "./running-host.ts"
 
 /** The operator announces every roster, so polling serves only a replica that was cut off. */
 const POLL_MS = 30_000
@@ -22,6 +24,8 @@ export class PlacementFollower {
   /** Why a partition could not be opened or deleted. */
   readonly #failures = new Map<Partition, string>()
   #stops: ReadonlyArray<() => void> = []
+  /** The groups that share the replica's thread. */
+  #groups: () => ReadonlyArray<GroupHost> = () => []
   #isPlaced: boolean
   #isClosed = false
   #polls = 0
@@ -53,8 +57,9 @@ export class PlacementFollower {
   }
 
   /** Follows the rosters from now on. A group without placement may get it while it runs. */
-  start(): void {
-    const { connection, group, replica } = this.#setup
+  start(own: GroupHost): void {
+    const { connection, group, replica, options } = this.#setup
+    this.#groups = () => [own, ...(options.otherGroups?.() ?? [])]
     const timer = setInterval(() => void this.#poll(), POLL_MS).unref()
     this.#stops = [
       () => clearInterval(timer),
@@ -134,6 +139,8 @@ export class PlacementFollower {
 
   async #open(partition: Partition): Promise<void> {
     if (this.#hosted.get(partition) !== undefined) return
+    await handOverPrimaries(this.#groups)
+    if (this.#isClosed) return
     const setup = { ...this.#setup, partition, disk: undefined }
     const seed = await installSeed({ ...setup, beforeLongLoad: () => Promise.resolve() }) // standbys join one at a time
     if (this.#isClosed) return

@@ -16,8 +16,14 @@ it("an idle partition does not write the checkpoint again that it offers", async
     checkpoints,
     checkpoint,
   }
-  const replica = { connection, replica: "r0", group: { group: "main", logIds: [] }, options: { actors: [] } }
-  const state = new RunningState(replica as never, [partition as never], () => undefined) // all that it reads
+  const replica = {
+    connection,
+    replica: "r0",
+    group: { group: "main", partitions: 1, logIds: [] },
+    options: { actors: [] },
+  }
+  const hosted = { all: [partition], get: () => partition }
+  const state = new RunningState(replica as never, hosted as never, () => undefined) // all that it reads
   using _ = { [Symbol.dispose]: () => state.close() }
   const request = { _tag: "Checkpoint", partition: 0 } as const
   const offer = async () =>
