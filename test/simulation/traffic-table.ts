@@ -42,7 +42,6 @@ function rowOf(partitions: number): Row {
     "entries/scattered": scattered.entries / scattered.messages,
     "packets/scattered": scattered.packets / scattered.messages,
     "idle packets": idle.packets / idle.seconds / partitions,
-    "idle roster reads": idle.rosterReads / idle.seconds / partitions,
   }
   return { name: String(partitions), figures }
 }

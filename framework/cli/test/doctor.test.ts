@@ -95,6 +95,15 @@ describe("lockstep doctor", () => {
     expect(findingsOf(checkLogCopies(manifest, SURVEY))).toEqual(
       containing("configured with 1 copies, but the manifest specifies 3", "is missing entries"),
     )
+    const servers = manifest.log.servers.flatMap((one) => [one, { ...one, name: `${one.name}b` }])
+    const copies = ["n0", "n0b", "n1"].map((server) => ({ server, isCurrent: true }))
+    const crowded = {
+      replicas: [],
+      logs: [{ partition: 0, copiesWanted: 3, copies }],
+    } as unknown as GroupStatusSnapshot
+    expect(findingsOf(checkLogCopies({ ...manifest, log: { ...manifest.log, servers } }, crowded))).toEqual(
+      containing("too many copies in one zone"),
+    )
     expect(findingsOf(checkReplicaHealth(manifest, SURVEY))).toEqual(
       containing(
         "r0 has halted: a gap",

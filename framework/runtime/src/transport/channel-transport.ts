@@ -54,16 +54,16 @@ export class ChannelTransport {
     this.#onInput = onInput
     this.#signer = messageSignerForLog(connection.key, logIdentityOf(group, place.partition))
     const all = channelSubject(place, { group: "*", partition: "*", replica: "*" })
+    const lookups = GroupLookups.of(connection)
     this.#unsubscribe = connection.subscribe(all, (subject, signed) => {
       const peer = this.#peerOf(subject)
       if (peer === undefined) return
       const { from, replica, verifier } = peer
-      onInput({
-        _tag: "Channel",
-        from,
-        replica,
-        bytes: verifier?.verifyPacket(subject, replica, signed) ?? signed,
-      })
+      const bytes = verifier?.verifyPacket(subject, replica, signed) ?? signed
+      const input = { _tag: "Channel", from, replica, bytes } as const
+      const rereading = lookups.noteSender(from)
+      if (rereading === undefined) onInput(input)
+      else void rereading.then(() => (this.#isClosed ? undefined : onInput(input)))
     })
   }
 

@@ -32,8 +32,6 @@ export interface Traffic {
   readonly entries: number
   /** Packets that clients, replicas and logs have received, without the entries that replicas read. */
   readonly packets: number
-  /** Reads of one stream's metadata, if each replica has a process of its own. */
-  readonly rosterReads: number
   readonly seconds: number
 }
 
@@ -61,7 +59,6 @@ export function trafficBeyond(all: Traffic, base: Traffic): Traffic {
     messages: all.messages - base.messages,
     entries: all.entries - base.entries,
     packets: all.packets - base.packets,
-    rosterReads: all.rosterReads - base.rosterReads,
     seconds: all.seconds - base.seconds,
   }
 }
@@ -97,7 +94,6 @@ class CountedGroup {
   /** The key of one actor in each partition. */
   readonly #keys = new Map<number | undefined, string>()
   #calls = 0
-  #rosterReads = 0
 
   constructor(partitions: number) {
     for (let i = 0; this.#keys.size < partitions; i++)
@@ -119,7 +115,6 @@ class CountedGroup {
       messages: sumOf(({ replicas }) => replicas[0]?.protocol?.status.messaging?.().executed ?? 0),
       entries: sumOf(({ log }) => log.entries().length),
       packets: sumOf(({ network }) => network.counts.delivered),
-      rosterReads: this.#rosterReads,
       seconds: this.schedule.nowMs / 1000,
     }
   }
@@ -153,7 +148,6 @@ class CountedGroup {
   #carryOut(partition: Partition, sender: SimulatedReplica, output: ChannelOutput): void {
     if (output._tag === "LookUpRosters") {
       const rosters = this.#worlds.map(({ genesis }) => genesis)
-      this.#rosterReads += rosters.length
       const input = { _tag: "PeerRosters", group: GROUP, rosters } as const
       return this.schedule.after(1, "rosters", () => sender.handleChannelInput(input))
     }
