@@ -111,7 +111,13 @@ async function grow(
       longestMs = Math.max(longestMs, performance.now() - calledMs)
     }
   })
-  const placing = placeGroup({ servers: group.servers, mode, replicas, voters: VOTERS })
+  const placing = placeGroup({
+    servers: group.servers,
+    mode,
+    replicas,
+    voters: VOTERS,
+    onProgress: (text) => process.stderr.write(`${text}\n`),
+  })
   await Promise.all([placing.finally(() => moved.abort()), ...callers])
   return { moveMs: performance.now() - startMs, longestMs }
 }

@@ -130,6 +130,7 @@ it("a signed pool grows from 3 to 9 replicas and shrinks to 6, under load and ki
   await using load = startLoad(client)
 
   await bank.render(withPool(0, 1, 2, 3, 4, 5, 6, 7, 8))
+  expect((await project.run("apply", "--dry-run")).stdout).toContain("3 of 9 replicas: move 2 of 3")
   supervisor.reload()
   supervisor.start()
   using killed = project.start("apply")

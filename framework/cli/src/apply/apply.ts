@@ -8,11 +8,12 @@ import type { Manifest } from "../manifest/manifest.ts"
 import { finishGroup, planGroupCreation, planLogGrowth, describeStaleCopies } from "./logs.ts"
 import { planLeaderChanges, planLogMoves, waitForLogMoves } from "./log-moves.ts"
 import { planMessaging } from "./messaging.ts"
+import { planPlacement } from "./placement.ts"
 import { planRateLimits } from "./rate-limits.ts"
 import { describeUnreadyReplicas } from "../deployment/readiness.ts"
 import { planServerRemovals, waitForServers } from "./servers.ts"
 import type { ApplyStep } from "./step.ts"
-import { planVoterChanges } from "./voters.ts"
+import { checkNoUpgrade, planVoterChanges } from "./voters.ts"
 
 const RETRY_ADVICE = "check lockstep status, then run the same command again"
 
@@ -38,7 +39,7 @@ export async function applyManifest(options: {
   const qualify = ({ manifest }: Deployment, text: string): string =>
     groups.length === 1 || text.includes(`group ${manifest.group}:`) ? text : `${manifest.group}: ${text}`
   const plans = groups.map(async (group) =>
-    [...(await plan(group, options.startEmpty)), ...(await planMessaging(group, groups, options))].map(
+    [...(await plan(group, options)), ...(await planMessaging(group, groups, options))].map(
       ({ text, run, isLast = false }) => ({
         text: qualify(group, text),
         run,
@@ -116,14 +117,15 @@ async function waitUntilReady(deployment: Deployment): Promise<void> {
 
 async function plan(
   deployment: Deployment,
-  startEmpty: ReadonlyArray<string>,
+  options: { readonly startEmpty: ReadonlyArray<string>; readonly dryRun: boolean },
 ): Promise<ReadonlyArray<ApplyStep>> {
-  const first = await planGroupCreation(deployment, startEmpty)
+  const first = await planGroupCreation(deployment, options.startEmpty)
   if (first !== undefined) return [first, ...(await planRateLimits(deployment))]
   const survey = await deployment.survey()
+  checkNoUpgrade(deployment, survey)
   return [
     ...planLogGrowth(deployment, survey),
     ...(await planRateLimits(deployment, survey)),
-    ...(await planVoterChanges(deployment, survey)),
+    ...((await planPlacement(deployment, survey, options)) ?? (await planVoterChanges(deployment, survey))),
   ]
 }

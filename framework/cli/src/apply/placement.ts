@@ -31,11 +31,12 @@ export function poolOf({
 export async function planPlacement(
   deployment: Deployment,
   survey: GroupStatusSnapshot,
+  { dryRun }: { readonly dryRun: boolean },
 ): Promise<ReadonlyArray<ApplyStep> | undefined> {
   const { connection, manifest, timeoutMs: deadlineMs } = deployment
   const pool = poolOf(deployment)
   if (pool === undefined) {
-    await checkUnplaced(deployment)
+    checkUnplaced(deployment, survey)
     return undefined
   }
   const plan = await planMoves(connection, GroupName(manifest.group), pool)
@@ -44,10 +45,10 @@ export async function planPlacement(
     const isUneven = planHandOvers(survey.replicas, group.rosters).length > 0
     return isUneven ? [{ text: "spread the primaries", run: () => evenOutPrimaries(deployment) }] : []
   }
-  await checkReplicas(deployment, new Set(moves.flatMap(({ joining }) => joining)))
   const count = `${moves.length} of ${formatCountOf(group.partitions, "partition")}`
   if (moves.length > 0)
     printStderr([`Group ${group.group} must move ${count}:`, ...moves.map(describeMove)].join("\n  "))
+  if (!dryRun) await checkReplicas(deployment, new Set(moves.flatMap(({ joining }) => joining)))
   const onProgress = (text: string): void => printStderr(`${group.group}: ${text}`)
   return [
     {
@@ -66,8 +67,7 @@ export async function evenOutPrimaries({ connection, manifest, classes }: Deploy
     printStderr(`${group.group}: Handed over ${formatCountOf(count, "partition")} to spread the primaries.`)
 }
 
-async function checkUnplaced({ connection, manifest, names }: Deployment): Promise<void> {
-  const { placement } = await describeGroup(connection, GroupName(manifest.group))
+function checkUnplaced({ manifest, names }: Deployment, { placement }: GroupStatusSnapshot): void {
   if (placement !== undefined)
     throw new Failure(
       "refused",

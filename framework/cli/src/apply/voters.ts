@@ -10,7 +10,6 @@ import {
   describeUnreadyReplicas,
 } from "../deployment/readiness.ts"
 import type { ApplyStep } from "./step.ts"
-import { planPlacement } from "./placement.ts"
 
 /**
  * Returns the step, if any, that makes the manifest's replicas the voters. A new replica runs as a standby
@@ -22,14 +21,6 @@ export async function planVoterChanges(
 ): Promise<ReadonlyArray<ApplyStep>> {
   const { manifest, names, classes, timeoutMs: deadlineMs } = deployment
   const { rosters } = survey
-  if (survey.replicas.some(({ replica }) => isSurgeVoter(replica, deployment)))
-    throw new Failure(
-      "refused",
-      `lockstep upgrade is running: its temporary voter, ${SURGE_NAME}, responds. Nothing was changed.`,
-      "wait for the upgrade to end, then run lockstep apply again",
-    )
-  const placing = await planPlacement(deployment, survey)
-  if (placing !== undefined) return placing
   const run = async (): Promise<void> => {
     await changeMembership({
       ...operatorConnectionOptionsOf(manifest),
@@ -58,6 +49,16 @@ export async function planVoterChanges(
   if (obstacles !== undefined) throw refusal(obstacles)
   const changes = [...added.map((name) => `add ${name}`), ...removed.map((name) => `remove ${name}`)]
   return [{ text: `change the voters: ${changes.join(", ")}`, run }]
+}
+
+/** Throws a `Failure` while an upgrade changes the voters. */
+export function checkNoUpgrade(deployment: Deployment, survey: GroupStatusSnapshot): void {
+  if (survey.replicas.some(({ replica }) => isSurgeVoter(replica, deployment)))
+    throw new Failure(
+      "refused",
+      `lockstep upgrade is running: its temporary voter, ${SURGE_NAME}, responds. Nothing was changed.`,
+      "wait for the upgrade to end, then run lockstep apply again",
+    )
 }
 
 /** Whether `name` is the temporary voter of an upgrade. An older manifest may give that name to a replica. */

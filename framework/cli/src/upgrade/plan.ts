@@ -1,6 +1,5 @@
 import { type ActorClass, defineActor } from "@lockstep/actor"
-import { GroupName } from "@lockstep/core"
-import { describeGroup, UnknownGroup } from "@lockstep/nats"
+import { UnknownGroup } from "@lockstep/nats"
 import { type GroupStatusSnapshot, describeStuckCall, stuckCallsOf } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import {
@@ -51,7 +50,6 @@ export async function planUpgrade({ groups, release }: UpgradeTarget): Promise<U
       const candidate = await candidateBuildOf(deployment.classes.actors, name)
       const label = groups.length === 1 ? "" : `${deployment.manifest.group}: `
       const build = candidate.build.digest.slice(0, 8)
-      const { placement } = await describeGroup(deployment.connection, GroupName(before.group))
       return [
         {
           deployment,
@@ -59,7 +57,7 @@ export async function planUpgrade({ groups, release }: UpgradeTarget): Promise<U
           build,
           release: release?.id,
           before,
-          isPlaced: placement !== undefined,
+          isPlaced: before.placement !== undefined,
           label,
         },
       ]

@@ -57,7 +57,7 @@ export interface MoveOptions {
 const POLL_MS = 50
 const ANSWER_TIMEOUT_MS = 1000
 const NOTICE_MS = 5000
-const CHECKPOINT_WAIT = { timeoutMs: 10_000, intervalMs: 200 }
+const CERTIFICATE_POLL_MS = 200
 /** A primary's log has a renewal among this many last entries. */
 const RENEWAL_ENTRIES = 100
 
@@ -77,6 +77,8 @@ class PartitionMove {
   #answers: ReadonlyMap<string, MoveAnswer> = new Map()
   /** Also those that have left during this move, because the question makes them delete their files. */
   readonly #members = new Set<ReplicaId>()
+  /** The members that were not connected at the last question. */
+  readonly #absent = new Set<string>()
   #isShortened = false
   #epoch = 0
   #stepStartMs = performance.now()
@@ -141,13 +143,17 @@ class PartitionMove {
 
   /** A new replica replays a complete log, however long. Truncation makes it copy a checkpoint instead. */
   async #shortenLog(roster: Roster): Promise<void> {
-    const [connection, log, { mode }] = [this.#connection, this.#log, this.#options]
+    const [connection, log, { mode, deadlineMs }] = [this.#connection, this.#log, this.#options]
+    const able = roster.voters.filter(
+      (voter) => !this.#absent.has(voter) && this.#answers.get(voter)?.obstacle === undefined,
+    )
     const isVoted = mode.traits.decides === "votes"
     const from = isVoted
       ? await appendAsOperator(connection, log, encodeCheckpointRequest())
       : Math.max(1, slowestOf(this.#answers) - RENEWAL_ENTRIES)
     const { certificates, firstSeq } = await until(() => readCertificates(connection, log, mode, from), {
-      ...CHECKPOINT_WAIT,
+      timeoutMs: able.length >= mode.holders ? deadlineMs : 0,
+      intervalMs: CERTIFICATE_POLL_MS,
       isDone: (found) => !isVoted || found.certificates.durable !== undefined,
     })
     // Voters that lag keep their entries.
@@ -189,7 +195,8 @@ class PartitionMove {
   #ask({ epoch, voters, standbys }: Roster): Promise<ReadonlyMap<string, MoveAnswer>> {
     const { group, partition } = this.#log
     for (const member of [...voters, ...standbys]) this.#members.add(member)
-    const [replicas, absent] = [[...this.#members], new Set<string>()]
+    const [replicas, absent] = [[...this.#members], this.#absent]
+    absent.clear()
     return ask(
       MOVE,
       { connection: this.#connection, group },
@@ -214,5 +221,5 @@ class PartitionMove {
 }
 
 function slowestOf(answers: ReadonlyMap<string, MoveAnswer>): number {
-  return answers.size === 0 ? 0 : Math.min(...Array.from(answers.values(), ({ applied }) => applied))
+  return Math.min(...Array.from(answers.values(), ({ applied }) => applied))
 }
