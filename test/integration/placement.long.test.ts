@@ -1,7 +1,8 @@
 import { readdirSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
-import { appendRosterChange, openConnection, proposeRoster } from "@lockstep/nats"
+import { appendRosterChange, openConnection, proposeRoster, tryLockStream } from "@lockstep/nats"
+import { until } from "@lockstep/runtime"
 import { changeMembership, compactGroup, placeGroup } from "lockstep"
 import { expect, it } from "vitest"
 import { counterOf, MODES } from "../bench/counter.ts"
@@ -64,7 +65,7 @@ it.concurrent.for(["state machine", "synchronous"] as const)(
   },
 )
 
-it.concurrent("calls go on if the operator dies between a roster's entry and its copy", async () => {
+it.concurrent("calls go on if the operator dies between a roster's entry and its copy, and operators take turns", async () => {
   const mode = MODES["state machine"]
   const Counter = counterOf(mode)
   await using group = await HostGroup.start([Counter])
@@ -81,4 +82,9 @@ it.concurrent("calls go on if the operator dies between a roster's entry and its
   await using late = await group.connect({ limits: { deadlineMs: 10_000 } })
   expect(await late.actor(Counter, "a").add(1)).toBe(3)
   expect((await placeGroup(options)).rosters).toMatchObject([{ epoch: 3, standbys: [] }])
+
+  using _ = await until(() => tryLockStream(connection, { stream: "LOG_main_0", name: "lockstep-place" }), {
+    timeoutMs: 10_000,
+  })
+  await expect(placeGroup(options)).rejects.toThrow(/another operator is moving/)
 }, 60_000)

@@ -49,7 +49,7 @@ export function* checkPlacement(
   for (const { replica } of replicas.filter((one) => !members.has(one.replica)))
     yield {
       found: `replica ${replica} is running, but has no partitions and is not in the manifest`,
-      remedy: "stop it",
+      remedy: "stop it, and delete its data directory",
       isWarning: true,
     }
   yield {

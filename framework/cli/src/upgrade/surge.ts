@@ -141,7 +141,7 @@ export function chooseSurgeGroups(
       traits.decides === "votes" && before.rosters.some(({ voters }) => voters.length < 2 * quorum)
     if (isNarrow && before.replicas.some((one) => one.build !== build))
       printStderr(
-        `${label}The calls of each partition will wait while one of its voters starts. voters: ${2 * quorum} avoids that.`,
+        `${label}The calls of each partition will wait while one of its voters starts, and fail if that outlasts their deadline. voters: ${2 * quorum} avoids that.`,
       )
   }
   const needy = groups.filter((group) => !group.isPlaced && wouldPause(group))

@@ -10,6 +10,7 @@ import {
   readStreamInfo,
   recordPlacement,
   streamName,
+  tryLockStream,
 } from "@lockstep/nats"
 import { planPrimaries } from "@lockstep/replication"
 import {
@@ -20,9 +21,10 @@ import {
   type ReplicaReport,
   replicaSupports,
   STATUS,
+  until,
 } from "@lockstep/runtime"
 import { requestHandOver } from "./hand-over.ts"
-import { movePartition } from "./partition-move.ts"
+import { movePartition, PlacementUnfinished } from "./partition-move.ts"
 import { planVoters, type Pool } from "./pool.ts"
 import { MoveRefused } from "./rebalance.ts"
 
@@ -83,6 +85,8 @@ export interface PlacementPlan {
 }
 
 const DEADLINE_MS = 120_000
+/** Long enough for the servers to notice that the last holder has gone. */
+const LOCK_WAIT = { timeoutMs: 3000, intervalMs: 200 }
 const CONCURRENT_MOVES_MAX = 8
 
 /** Returns the moves that bring a group onto the pool, including interrupted ones. Changes nothing. */
@@ -118,7 +122,8 @@ export async function carryOutPlacement(
 ): Promise<void> {
   const { group, pool, moves } = plan
   const reports = await checkReplicas(connection, plan)
-  if (group.placement?.voters !== pool.voters) await recordPlacement(connection, group.group, pool.voters)
+  using _ = await lockPlacement(connection, plan)
+  await recordPlacement(connection, group.group, pool.voters)
   await dismissUnlisted(connection, plan, reports)
   let moved = 0
   for (const wave of wavesOf(plan)) {
@@ -177,6 +182,18 @@ export async function spreadPrimaries(
   const handOvers = planHandOvers([...reports.values()], rosters)
   for (const { partition, to } of handOvers) await requestHandOver(connection, { group, partition }, to)
   return handOvers.length
+}
+
+/** Two operators with different pools would undo each other's moves. Safety does not depend on this lock. */
+async function lockPlacement(connection: Connection, { group, moves }: PlacementPlan): Promise<Disposable> {
+  const wanted = { stream: streamName(group.group, Partition(0)), name: "lockstep-place" }
+  const unlocked = { [Symbol.dispose]: () => undefined } // the moves wait for an unavailable log
+  const lock = await until(() => tryLockStream(connection, wanted).catch(() => unlocked), LOCK_WAIT)
+  if (lock !== undefined) return lock
+  throw new PlacementUnfinished(
+    moves[0]?.partition ?? Partition(0),
+    "another operator is moving the group's partitions, and must finish first",
+  )
 }
 
 async function checkReplicas(

@@ -94,7 +94,10 @@ export function voterReportsOf(
 export function* partitionProblems(survey: GroupStatusSnapshot, partition: number): Generator<HealthProblem> {
   const [mode, voters] = [survey.replicas[0]?.mode, voterReportsOf(survey, partition)]
   const able = voters.filter((report) => report.halted === undefined && !report.onProbation)
-  if (mode?.decides === "primary" && !able.some(({ replica, term }) => term?.primary === replica))
+  if (
+    mode?.decides === "primary" &&
+    !able.some(({ replica, term }) => term?.primary === replica && term.isPrimary)
+  )
     yield { health: "down", text: `partition ${partition} has no responding primary` }
   if (mode?.decides !== "votes") return
   // `stuckProblemOf` judges the voters that wait for a verdict.
