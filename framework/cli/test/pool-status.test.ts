@@ -97,6 +97,19 @@ describe("a pool of 24 replicas with 64 partitions", () => {
     expect(doctorOf(overview)).toMatchObject({ result: "failed" })
   })
 
+  it.for([
+    [true, "healthy"],
+    [false, "down"],
+  ] as const)("judges an elected primary by whether it has kept its role: %s", ([isPrimary, health]) => {
+    const survey = surveyOf({ size: 3, rosters: ROSTERS.slice(0, 1) })
+    for (const { replica, mode, partitions } of survey.replicas) {
+      Object.assign(mode, { decides: "primary" })
+      for (const one of partitions)
+        Object.assign(one, { term: { primary: "r0", isPrimary: isPrimary && replica === "r0" } })
+    }
+    expect(assessHealth(survey, []).health).toBe(health)
+  })
+
   it("names the replicas that ignore its tags", () => {
     expect([false, true].map((tags) => describeReplicasWithoutTags({ ...surveyOf(), tags }).length)).toEqual([
       0, 24,

@@ -112,7 +112,7 @@ describe("the outcomes of a batch", () => {
   it.for([
     ["an unknown kind", "04"],
     ["an undone result", "030000"],
-    ["an unknown refusal reason", "021000"],
+    ["an unknown refusal reason", "021100"],
     ["a non-string code", "01000400"],
     ["an unknown value tag", "0013"],
   ] as const)("are malformed with %s", ([, hex]) => {

@@ -53,7 +53,11 @@ export async function planPlacement(
   return [
     {
       text: `place each partition on ${pool.voters} of ${formatCountOf(pool.replicas.length, "replica")}: move ${count}`,
-      run: () => carryOutPlacement(connection, plan, { deadlineMs, onProgress }),
+      run() {
+        if (moves.length > 0)
+          onProgress("If this command is interrupted, run it again before you stop a replica.")
+        return carryOutPlacement(connection, plan, { deadlineMs, onProgress })
+      },
     },
   ]
 }
@@ -86,7 +90,9 @@ async function checkReplicas(deployment: Deployment, joining: ReadonlySet<string
     }
     const [wrong] = [...joining].flatMap((name) => describeMisconfiguration(name, survey, deployment) ?? [])
     if (wrong !== undefined) throw refusal(wrong)
-    return [...joining].flatMap((name) => (findReplicaReport(name, survey) ? [] : `${name} does not respond`))
+    return [...joining].flatMap((name) =>
+      findReplicaReport(name, survey) ? [] : `${name} does not respond in group ${survey.group}`,
+    )
   })
   if (silent !== undefined) throw refusal(silent)
 }

@@ -210,7 +210,7 @@ check_drained() {
     unit=$(unit_of "$name")
     ! is_listed "$name" && systemctl --quiet is-active "$unit" || continue
     data=$(sed -n 's/^Environment="\?LOCKSTEP_DATA_DIR=//p' "$units/$unit" | sed 's/"$//; s/\\\(.\)/\1/g; s/%%/%/g')
-    [ -z "$data" ] || ! ls "$data"/*.listed.* >/dev/null 2>&1 ||
+    [ -z "$data" ] || [ -z "$(find "$data/" -name '*.listed.*' 2>/dev/null)" ] ||
       refuse "$name still hosts partitions, but the manifest no longer puts it here." \
         "run lockstep apply, which moves them away, then install again. To remove it anyway, stop $unit first"
   done

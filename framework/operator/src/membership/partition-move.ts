@@ -25,7 +25,7 @@ import { copyUntilCurrent, MembershipConflict } from "./roster-commit.ts"
 /**
  * A partition had not reached its new voters at the deadline.
  *
- * Effect: The move may have begun, and other partitions may have moved. No data is lost, and calls continue.
+ * Effect: The move may have begun, and other partitions may have moved. This partition's old voters keep its files.
  *
  * Remedy: Keep all replicas running, remove the obstacle that the message names, and repeat the call.
  */
@@ -37,7 +37,7 @@ export class PlacementUnfinished extends Error {
 
   constructor(partition: Partition, obstacle: string) {
     super(
-      `Partition ${partition} has not finished its move: ${obstacle}. No data is lost. Do not stop a replica yet. Repeating the request continues the move.`,
+      `Partition ${partition} has not finished its move: ${obstacle}. Do not stop a replica yet. Once that is resolved, repeating the request continues the move.`,
     )
     this.partition = partition
   }

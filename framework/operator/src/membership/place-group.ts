@@ -108,10 +108,10 @@ export function moveOf(partition: Partition, roster: Roster, voters: ReadonlyArr
   return { partition, voters, joining, leaving: roster.voters.filter((replica) => !voters.includes(replica)) }
 }
 
-export function describeMove({ partition, joining, leaving }: PlannedMove): string {
+export function describeMove({ partition, voters, joining, leaving }: PlannedMove): string {
   const changes = Object.entries({ from: leaving, to: joining }).filter(([, names]) => names.length > 0)
   const text = changes.map(([word, names]) => `${word} ${names.join(", ")}`).join(" ")
-  return `partition ${partition} ${text || "(the end of an interrupted move)"}`
+  return `partition ${partition} ${text || `to ${voters.join(", ")}, its voters after an interrupted move`}`
 }
 
 /** Checks the replicas, and then runs the moves. After a failure, begins no further move. */

@@ -112,11 +112,15 @@ function nextElectionStep(target: ReadonlyArray<ReplicaId>, view: MoveView): Mov
   const inSync = latest?.epoch === roster.epoch ? (latest.term?.inSync ?? []) : []
   const silent = inSync.filter((replica) => progress.get(replica)?.term === undefined)
   if (silent.length === 0) return wait("the partition has no primary")
+  if (silent.length === inSync.length)
+    return wait(
+      `no running replica is known to have every acknowledged write, so start ${silent.join(" or ")} on its disk, or restore a backup`,
+    )
   const staying = without([...new Set([...roster.voters, ...inSync])], silent)
   // Readers of the log reject a roster with fewer voters than a quorum.
   const added = without(target, [...staying, ...silent]).slice(0, Math.max(0, mode.quorum - staying.length))
   const voters = [...staying, ...added]
-  if (silent.length === inSync.length || voters.length < mode.quorum || without(silent, lost).length > 0)
+  if (voters.length < mode.quorum || without(silent, lost).length > 0)
     return wait(`the partition has no primary, and its election may wait for ${silent.join(", ")}`)
   return reconfigure(view, voters, without([...roster.voters, ...roster.standbys], voters))
 }

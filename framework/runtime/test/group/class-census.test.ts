@@ -50,7 +50,7 @@ describe("a replica that counts a removed class", () => {
       definitions: new Map(),
       history: { removed: ["Coupon"], removedShapes: [] },
     }
-    serveClassCensus(setup as never, [{ live: true, status }] as never) // a census reads only these fields
+    serveClassCensus(setup as never, { all: [{ partition: 0, live: true, status }] } as never) // a census reads only these fields
     const options = { types: [], others: ["Coupon"], replicas, quorum: 1 }
     return { status, count: async () => (await takeClassCensus({ connection, group }, options)).classes }
   }
