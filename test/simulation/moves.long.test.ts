@@ -22,3 +22,12 @@ it.each([
   expect(replays(done, slice)).toEqual([])
   expect(covered.filter((fault) => !(fault in done.totals.faults))).toEqual([])
 })
+
+it.each([6188, 9198])(
+  "keeps the voters whose certificate a recovering voter needs: seed %i",
+  { timeout: 120_000 },
+  (from) => {
+    const slice = { from, count: 1, limits: { mode: "moves" } }
+    expect(replays(runJob(slice), slice)).toEqual([])
+  },
+)

@@ -36,16 +36,22 @@ describe("a replica that has missed several rosters", () => {
   })
 })
 
-it("swaps no voter while one that stays runs another build", () => {
-  const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
-  const fit = { epoch: 5, applied: 9, durable: 0 }
-  const steps = [false, true].map((hasOtherBuild) => {
-    const unfit = { ...fit, obstacle: "is waiting", hasOtherBuild }
-    const progress = new Map([a, b, c, d].map((replica) => [replica, replica === a ? unfit : fit]))
-    return nextMoveStep([a, b, d], { mode, roster, since: 1, progress, earlier: progress })._tag
-  })
-  expect(steps).toEqual(["Reconfigure", "Wait"])
-})
+it.for([
+  ["a dead voter", [a, b, d], "Reconfigure"],
+  ["no working voter", [a, b, c, d], "Wait"],
+] as const)(
+  "swaps %s while one that stays recovers, and none while it runs another build",
+  ([, running, step]) => {
+    const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
+    const fit = { epoch: 5, applied: 9, durable: 0 }
+    const steps = [false, true].map((hasOtherBuild) => {
+      const unfit = { ...fit, obstacle: "is waiting", hasOtherBuild }
+      const progress = new Map(running.map((replica) => [replica, replica === a ? unfit : fit]))
+      return nextMoveStep([a, b, d], { mode, roster, since: 1, progress, earlier: progress })._tag
+    })
+    expect(steps).toEqual([step, "Wait"])
+  },
+)
 
 describe("a move whose election waits for a silent replica", () => {
   const stepWith = (

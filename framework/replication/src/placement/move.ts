@@ -96,7 +96,14 @@ function nextVotingStep(target: ReadonlyArray<ReplicaId>, view: MoveView): MoveS
     const unfit = target.flatMap((replica) => whyUnfit(replica, view) ?? [])
     // Voters of two builds may have no vote to spare for a new voter that only claims to have the state.
     const isUpgrading = target.some((replica) => progress.get(replica)?.hasOtherBuild === true)
-    if (isUpgrading || target.length - unfit.length < mode.quorum) return wait(unfit.join("; "))
+    // A voter that must still fetch a checkpoint believes only the attestations of voters, so working ones stay for it.
+    const isWorking = (voter: ReplicaId): boolean => {
+      const own = progress.get(voter) ?? view.earlier.get(voter)
+      return own?.epoch === roster.epoch && own.obstacle === undefined
+    }
+    const isRecovering = !target.every(isWorking) && without(voters, target).some(isWorking)
+    if (isUpgrading || isRecovering || target.length - unfit.length < mode.quorum)
+      return wait(unfit.join("; "))
     return reconfigure(view, target, without([...voters, ...standbys], target))
   }
   // One of these voters is correct, so the log has the certificate.
