@@ -4,7 +4,7 @@ import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { appendRosterChange, openConnection, proposeRoster, tryLockStream } from "@lockstep/nats"
 import { until } from "@lockstep/runtime"
 import { changeMembership, compactGroup, placeGroup } from "lockstep"
-import { expect, it } from "vitest"
+import { expect, it, vi } from "vitest"
 import { counterOf, MODES } from "../bench/counter.ts"
 import { HostGroup } from "../groups/hosts.ts"
 
@@ -41,7 +41,7 @@ it.concurrent.for(["state machine", "synchronous"] as const)(
     await group.startAll(names(3, 4, 5))
     await placeGroup({ ...options, replicas: names(0, 1, 2, 3, 4, 5) })
     for (const host of group.hosts) {
-      await expect.poll(() => storedBy(host.replica), { timeout: 20_000 }).toHaveLength(2)
+      await vi.waitFor(() => expect(storedBy(host.replica)).toHaveLength(2), 20_000)
       const { replica, status } = host
       expect(storedBy(replica)).toEqual(status.map(({ partition }) => partition))
       expect(status.filter(({ term }) => term?.isPrimary).length).toBeLessThanOrEqual(1)
@@ -51,7 +51,7 @@ it.concurrent.for(["state machine", "synchronous"] as const)(
     await placeGroup({ ...options, replicas: names(3, 4, 5) })
     const events: Array<string> = []
     await group.start("r0", { onEvent: ({ event }) => void events.push(event) })
-    await expect.poll(() => names(0, 1, 2).flatMap(storedBy), { timeout: 20_000 }).toEqual([])
+    await vi.waitFor(() => expect(names(0, 1, 2).flatMap(storedBy)).toEqual([]), 20_000)
     expect(group.host("r0")).toMatchObject({ live: true, caughtUp: true, status: [] })
 
     await expect(changeMembership({ ...options, voters: names(0, 1, 2) })).rejects.toThrow(/is placed/)
