@@ -42,7 +42,7 @@ export interface CreateGroupOptions extends Omit<ConnectionOptions, "name"> {
    * `placeGroup()` to change it, or the replicas, later. Default: every replica hosts every partition.
    */
   readonly voters?: number
-  /** With `voters`: where each replica runs, by its name. Default: each has a host and a zone of its own. */
+  /** The location of each replica in a group with `voters`, by its name. Default: each has a host and a zone of its own. */
   readonly locations?: Readonly<Record<string, ReplicaLocation>>
   /**
    * Number of batches between checkpoints. Replicas checkpoint sooner after 250,000 commands, or after an

@@ -162,7 +162,7 @@ function manifestCopy(path: string, manifest: Manifest, actors: string): Rendere
     tags,
     ...rest
   } = manifest
-  // It also refuses `links` and `tags`, so their defaults are left out.
+  // An earlier version also refuses `links` and `tags`, so their defaults are left out.
   const settings = {
     ...rest,
     replicas: firstWorkersOf(manifest),

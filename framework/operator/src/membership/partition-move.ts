@@ -75,7 +75,7 @@ class PartitionMove {
   #current: { readonly roster: Roster; readonly since: number } | undefined
   #proposed: Roster | undefined
   #answers: ReadonlyMap<string, MoveAnswer> = new Map()
-  /** Also those that have left during this move, because the question makes them delete their files. */
+  /** The replicas to ask. Those that have left stay here, because the question makes them delete their files. */
   readonly #members = new Set<ReplicaId>()
   /** The members that were not connected at the last question. */
   readonly #absent = new Set<string>()

@@ -8,7 +8,7 @@ import {
 } from "@lockstep/replication"
 import { parseReplicaIds } from "@lockstep/runtime"
 
-/** Where a replica runs. The voters of a partition have different hosts, and spread over the zones. */
+/** The host and the zone of a replica. The voters of a partition have different hosts, and spread over the zones. */
 export interface ReplicaLocation {
   /** The machine. Default: the replica has one of its own. */
   readonly host?: string | undefined
@@ -22,7 +22,7 @@ export interface Pool {
   readonly mode: ReplicationMode
   /** The names of all replicas that should host partitions, at most 1,024. */
   readonly replicas: ReadonlyArray<string>
-  /** Where each replica runs, by its name. Default: each has a host and a zone of its own. */
+  /** The location of each replica, by its name. Default: each has a host and a zone of its own. */
   readonly locations?: Readonly<Record<string, ReplicaLocation>> | undefined
   /** Number of replicas that host each partition, at most 32. */
   readonly voters: number

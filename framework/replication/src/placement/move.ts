@@ -3,21 +3,21 @@ import type { ReplicationMode } from "../protocol/mode.ts"
 import type { ReplicaStatus } from "../protocol/status.ts"
 import type { TermStatus } from "../protocol/term.ts"
 
-/** What a replica tells the operator about a partition that it hosts. A faulty replica can say anything. */
+/** A replica's report to the operator on one of its partitions. A faulty replica can say anything. */
 export interface MoveProgress {
   /** The latest epoch that the replica has both read in the log and recorded on its disk. */
   readonly epoch: number
   readonly applied: number
   /** The position of the latest checkpoint that enough voters have stored. */
   readonly durable: number
-  /** Why the replica could not vote now, as the predicate of a sentence. */
+  /** The reason that the replica could not vote now, as the predicate of a sentence. */
   readonly obstacle?: string | undefined
   /** Whether the replica runs another build than the active one. */
   readonly hasOtherBuild?: boolean
   readonly term?: Pick<TermStatus, "inSync" | "leased"> | undefined
 }
 
-/** What the operator knows about a partition. It keeps nothing else, so another operator can continue its move. */
+/** The operator's view of a partition. A move has no other state, so another operator can continue its move. */
 export interface MoveView {
   readonly mode: Pick<ReplicationMode, "quorum" | "traits">
   /** The roster in the log, which the stream's metadata also has. */

@@ -21,7 +21,7 @@ export class PlacementFollower {
   readonly #hosted: HostedPartitions
   readonly #markers: ReadonlyArray<PlacementMarker>
   readonly #refreshing = new Map<Partition, Promise<void>>()
-  /** Why a partition could not be opened or deleted. */
+  /** The error of each partition that could not be opened or deleted. */
   readonly #failures = new Map<Partition, string>()
   #stops: ReadonlyArray<() => void> = []
   /** The groups that share the replica's thread. */

@@ -24,7 +24,7 @@ interface MoverHooks {
   onDropped(host: SimulatedHost): void
 }
 
-/** All that one run of `lockstep apply` remembers. */
+/** The whole state of one run of `lockstep apply`. */
 interface Run {
   readonly target: ReadonlyArray<ReplicaId>
   /** The answers that have arrived since the last step. */
@@ -35,7 +35,7 @@ interface Run {
 
 /** Simulates `lockstep apply`: plans the placement, and carries out the steps of the partition's move. */
 export class SimulatedMover {
-  /** Why the move has not ended. Undefined if it has. */
+  /** The reason that the move has not ended. Undefined if it has. */
   waits: string | undefined
   readonly #world: World<PlacedScenario>
   readonly #hosts: ReadonlyArray<SimulatedHost>

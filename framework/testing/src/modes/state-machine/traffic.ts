@@ -25,7 +25,7 @@ export interface TrafficLoad {
   readonly peers: number
 }
 
-/** What a group has done, and what that has cost. */
+/** The work of a group, and the traffic that it has caused. */
 export interface Traffic {
   readonly calls: number
   readonly messages: number
