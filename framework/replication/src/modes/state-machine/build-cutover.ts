@@ -245,6 +245,10 @@ export class BuildCutover {
     return false
   }
 
+  get withholdsResults(): boolean {
+    return this.#held.length > 0
+  }
+
   /** The position up to which results, messages and events may leave. Undefined while this replica releases nothing. */
   get releasedUpTo(): number | undefined {
     const isSilent =

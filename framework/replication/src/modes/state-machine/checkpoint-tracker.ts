@@ -36,6 +36,8 @@ import { STATE_MACHINE_ENTRIES } from "./entries.ts"
  * checkpoint's digest) to the log, and writing a checkpoint to disk.
  */
 const ATTEST_RETRY_TICKS = 4
+/** While results are withheld, an attestation that is missing after this many ticks is due at every tick. */
+const URGENT_AFTER_TICKS = 2
 
 /**
  * The quorum sizes for checkpoints, and whether replicas store checkpoints as whole copies or as
@@ -476,10 +478,15 @@ export class CheckpointTracker {
    * Returns this replica's latest attestation if the attestation has not appeared in the log and a resend is
    * due. Call once per tick.
    */
-  tick(appliedSeq: number): Uint8Array | undefined {
+  tick(
+    appliedSeq: number,
+    { withholdsResults }: { readonly withholdsResults: boolean },
+  ): Uint8Array | undefined {
     if (this.#requestTicks > 0) this.#requestTicks--
     const [last] = [...this.#taken.keys()].slice(-1)
-    if (last === undefined || ++this.#ticks % ATTEST_RETRY_TICKS !== 0) return undefined
+    if (last === undefined) return undefined
+    const ticks = ++this.#ticks
+    if (withholdsResults ? ticks < URGENT_AFTER_TICKS : ticks % ATTEST_RETRY_TICKS !== 0) return undefined
     const taken = this.#taken.get(last)
     const logged = this.#stability.attested(last, this.#options.replica)
     const isMissing = taken !== undefined && logged?.durable !== taken.durable

@@ -333,7 +333,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         if (this.#hasEnded) return
         this.#sendToPeers(this.#peers.tick(this.status.applied, this.status.chain), outputs)
         this.#persist(this.#checkpoints.persistRetries(), outputs)
-        this.#attest(this.#checkpoints.tick(this.#cursor.seq), outputs)
+        this.#attest(this.#checkpoints.tick(this.#cursor.seq, this.#cutover), outputs)
         this.#verdicts.tick()
         if (this.#isExecuting && this.#state.votesOnStuckCalls && this.#mayAppend)
           this.#verdicts.seekProof(outputs)

@@ -83,3 +83,13 @@ it("the old build votes on a certified result, even if it reads the certificate 
   expect(activeBuildOf(cluster)).toBe(NEW.digest)
   expect(value(call)).toBe(2) // the client has not had to ask
 })
+
+it("repeats a lost attestation within a second while a caller waits for it", () => {
+  const cluster = beforeSwitch()
+  cluster.log.late = []
+  const call = cluster.call("add", "a", 1)
+  expect(cluster.log.late).not.toEqual([])
+  cluster.log.late = undefined
+  cluster.advance(1000)
+  expect(value(call)).toBe(2)
+})
