@@ -98,14 +98,17 @@ describe("a pool of 24 replicas with 64 partitions", () => {
   })
 
   it.for([
-    [true, "healthy"],
-    [false, "down"],
-  ] as const)("judges an elected primary by whether it has kept its role: %s", ([isPrimary, health]) => {
+    [{}, "healthy"],
+    [{ leased: false }, "degraded"],
+    [{ committed: 4 }, "degraded"],
+    [{ isPrimary: false }, "down"],
+  ] as const)("judges an elected primary by whether it serves: %j", ([change, health]) => {
+    const term = { primary: "r0", leased: true, committed: 5, position: 5 }
     const survey = surveyOf({ size: 3, rosters: ROSTERS.slice(0, 1) })
     for (const { replica, mode, partitions } of survey.replicas) {
       Object.assign(mode, { decides: "primary" })
       for (const one of partitions)
-        Object.assign(one, { term: { primary: "r0", isPrimary: isPrimary && replica === "r0" } })
+        Object.assign(one, { term: { ...term, isPrimary: replica === "r0", ...change } })
     }
     expect(assessHealth(survey, []).health).toBe(health)
   })

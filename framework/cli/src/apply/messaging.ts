@@ -248,7 +248,7 @@ function describeLinkChange(links: ReadonlyArray<Link>, removed: ReadonlyArray<s
     ...(kept.length > 0 ? [`link to ${kept.join(", ")}`] : []),
     ...(removed.length > 0 ? [`remove the link to ${removed.join(", ")}`] : []),
   ]
-  return parts.join("; ") || "make sure that the group has no links"
+  return parts.join("; ") || "check the links once the replicas respond: the manifest lists none"
 }
 
 function describeLimits(limits: MessagingLimits): string {

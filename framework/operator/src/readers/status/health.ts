@@ -94,11 +94,12 @@ export function voterReportsOf(
 export function* partitionProblems(survey: GroupStatusSnapshot, partition: number): Generator<HealthProblem> {
   const [mode, voters] = [survey.replicas[0]?.mode, voterReportsOf(survey, partition)]
   const able = voters.filter((report) => report.halted === undefined && !report.onProbation)
-  if (
-    mode?.decides === "primary" &&
-    !able.some(({ replica, term }) => term?.primary === replica && term.isPrimary)
-  )
-    yield { health: "down", text: `partition ${partition} has no responding primary` }
+  if (mode?.decides === "primary") {
+    const led = able.flatMap(({ replica, term }) => (term?.primary === replica && term.isPrimary ? term : []))
+    if (led.length === 0) yield { health: "down", text: `partition ${partition} has no responding primary` }
+    else if (led.every(({ leased, committed, position }) => !leased || committed < position))
+      yield degraded(`partition ${partition} has a primary that waits for its lease or its backups`)
+  }
   if (mode?.decides !== "votes") return
   // `stuckProblemOf` judges the voters that wait for a verdict.
   const voting = able.filter(({ waits, stuck }) => waits === undefined || stuck !== undefined)
