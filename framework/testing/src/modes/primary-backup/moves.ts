@@ -72,13 +72,14 @@ export class MovesRun extends PrimaryBackupRun implements PoolHooks {
     return isInSync === true ? "it is in the in-sync set" : undefined
   }
 
-  /** Whether a quorum of the voters outlives the fault, unless the operator can replace its victims. */
-  #leavesQuorum({ kind }: PrimaryBackupFault): boolean {
+  /** Whether an in-sync replica outlives the fault, and a quorum of the voters unless the victims can be replaced. */
+  #leavesQuorum(fault: PrimaryBackupFault): boolean {
+    const { kind } = fault
     if (!kind.endsWith("-dead")) return true
+    const dead = [...this.operator.victimsOf(fault), ...this.operator.hosts.filter(({ isDead }) => isDead)]
+    if (this.succession.electable.every(({ replica }) => dead.some(({ name }) => name === replica)))
+      return false
     const { mode, scenario } = this.world
-    // The winner of an asynchronous election may be the only replica in sync, and nobody can succeed it then.
-    const isLed = this.operator.hosts.some(({ progress }) => progress?.term?.leased)
-    if (scenario.setting.replication === "asynchronous" && !isLed) return false
     const deaths = new Set(this.operator.hosts.flatMap(({ isDead, zone }) => (isDead ? zone : []))).size
     const isReplaceable = deaths === 0 && (kind === "replica-dead" || scenario.pool.zones > mode.replicas)
     return isReplaceable || deaths < mode.replicas - mode.quorum

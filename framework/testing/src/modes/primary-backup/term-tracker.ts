@@ -71,6 +71,12 @@ export class TermObserver {
     return this.#terms.current.primary
   }
 
+  /** The replicas that could win the next election. After an asynchronous failover, `quorums` may list more. */
+  get electable(): ReadonlyArray<Incarnation> {
+    this.#catchUp()
+    return this.#terms.current.inSync
+  }
+
   /**
    * Every write quorum that may be in effect. The first item is the quorum according to the log. Replicas and
    * operators may also have sent entries that have not reached the log yet. The other items are the quorums
