@@ -1,19 +1,19 @@
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest"
+import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { parse, stringify } from "yaml"
 import { Bank } from "./bank.ts"
 import { blocksOf } from "./guide.ts"
 import { Cluster } from "./kubernetes/cluster.ts"
 import { Load } from "./load.ts"
+import { stopAtFirstFailure } from "./steps.ts"
 
 const SCRIPT = "sh deploy/kubernetes/lockstep.sh"
 const folder = mkdtempSync(join(tmpdir(), "lockstep-bank-"))
 const cluster = new Cluster()
 let bank: Bank
 let load: Load
-let hasFailed = false
 const failures: Array<string> = []
 
 const guide = (heading: string) => blocksOf("kubernetes", heading).join("\n")
@@ -41,10 +41,7 @@ beforeAll(async () => {
   await cluster.start()
 }, 600_000)
 
-beforeEach(({ skip, onTestFailed }) => {
-  skip(hasFailed, "an earlier step has failed")
-  onTestFailed(() => void (hasFailed = true))
-})
+stopAtFirstFailure()
 
 afterAll(async () => {
   load?.[Symbol.dispose]()

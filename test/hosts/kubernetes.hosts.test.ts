@@ -1,11 +1,12 @@
 import { globSync, mkdtempSync, rmSync, statSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest"
+import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { Bank } from "./bank.ts"
 import { blocksOf } from "./guide.ts"
 import { Cluster } from "./kubernetes/cluster.ts"
 import { Load } from "./load.ts"
+import { stopAtFirstFailure } from "./steps.ts"
 
 // Runs the commands of docs/operating/kubernetes.md. The tests are the steps of one deployment's life, so each
 // builds on those before it.
@@ -17,7 +18,6 @@ const cluster = new Cluster()
 let bank: Bank
 let load: Load
 let upgradeFailures: ReadonlyArray<string>
-let hasFailed = false
 
 const guide = (heading: string) => blocksOf("kubernetes", heading).join("\n")
 const desk = (script: string) => cluster.run(folder, script)
@@ -40,10 +40,7 @@ beforeAll(async () => {
   await cluster.start()
 }, 600_000)
 
-beforeEach(({ skip, onTestFailed }) => {
-  skip(hasFailed, "an earlier step has failed")
-  onTestFailed(() => void (hasFailed = true))
-})
+stopAtFirstFailure()
 
 afterAll(async () => {
   load?.[Symbol.dispose]()

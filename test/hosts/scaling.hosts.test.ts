@@ -1,12 +1,13 @@
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from "vitest"
+import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
 import { parse, stringify } from "yaml"
 import { Bank } from "./bank.ts"
 import { blocksOf } from "./guide.ts"
 import { Lab } from "./lab.ts"
 import { Load } from "./load.ts"
+import { stopAtFirstFailure } from "./steps.ts"
 
 const HOSTS = ["a.example", "b.example", "c.example"]
 const ADDED = "d.example"
@@ -16,7 +17,6 @@ const lab = new Lab([...HOSTS, ADDED])
 let bank: Bank
 let load: Load
 let manifest: string
-let hasFailed = false
 const failures: Array<string> = []
 
 const desk = (script: string) => lab.run(folder, script)
@@ -32,10 +32,7 @@ beforeAll(async () => {
   manifest = stringify({ ...base, ...pool, log: { ...base.log, maxBytes: "64MiB" } })
 })
 
-beforeEach(({ skip, onTestFailed }) => {
-  skip(hasFailed, "an earlier step has failed")
-  onTestFailed(() => void (hasFailed = true))
-})
+stopAtFirstFailure()
 
 afterAll(async () => {
   load?.[Symbol.dispose]()

@@ -1,7 +1,7 @@
 import { readdirSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
-import { appendRosterChange, openConnection, proposeRoster, tryLockStream } from "@lockstep/nats"
+import { appendRosterChange, openConnection, proposeRoster, truncateLog, tryLockStream } from "@lockstep/nats"
 import { until } from "@lockstep/runtime"
 import { changeMembership, compactGroup, placeGroup } from "lockstep"
 import { expect, it, vi } from "vitest"
@@ -82,6 +82,16 @@ it.concurrent("calls go on if the operator dies between a roster's entry and its
   await using late = await group.connect({ limits: { deadlineMs: 10_000 } })
   expect(await late.actor(Counter, "a").add(1)).toBe(3)
   expect((await placeGroup(options)).rosters).toMatchObject([{ epoch: 3, standbys: [] }])
+
+  // This time, the entry is also truncated, so only the replicas know the roster.
+  await proposeRoster(connection, log, { ...roster, epoch: Epoch(4) })
+  await appendRosterChange(connection, log, { ...roster, epoch: Epoch(4) })
+  expect(await client.actor(Counter, "a").add(1)).toBe(4)
+  const statuses = () => group.hosts.flatMap(({ status }) => status)
+  const below = Math.max(...statuses().map(({ applied }) => applied))
+  await vi.waitUntil(() => statuses().every(({ applied }) => applied >= below), 10_000)
+  await truncateLog(connection, log, below)
+  expect((await placeGroup(options)).rosters).toMatchObject([{ epoch: 5, standbys: [] }])
 
   using _ = await until(() => tryLockStream(connection, { stream: "LOG_main_0", name: "lockstep-place" }), {
     timeoutMs: 10_000,

@@ -1,4 +1,4 @@
-import { rmSync } from "node:fs"
+import { appendFileSync, rmSync } from "node:fs"
 import { pathToFileURL } from "node:url"
 import { type ActorClass, connect } from "lockstep"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
@@ -168,6 +168,14 @@ describe("the channels of two signed groups", () => {
     await caller.order.pay("four")
     await expectNotes("one", "two", "late too", "three", "four")
     expect(await succeed("channels reset shop bank")).toContain("Nothing was changed.")
+  })
+
+  it("go on when apply turns placement tags on, and their links learn of that", async () => {
+    appendFileSync(bank.project.path("lockstep.yaml"), "tags: true\n")
+    expect(await succeed("apply")).toMatch(/bank: turn placement tags on[^]*shop: link to bank/)
+    expect(await succeed("apply")).toBe("")
+    await caller.order.pay("five")
+    await expect.poll(() => caller.till.read(), POLL).toContain("five")
   })
 })
 
