@@ -127,7 +127,7 @@ function namesOf(size: number): ReadonlyArray<string> {
 }
 
 function roundsFor(durationUs: number): number {
-  const [rounds, counter] = [100_000, { value: 1 }]
+  const [rounds, counter] = [100, { value: 1 }]
   const tookMs = Array.from({ length: 500 }, () => {
     const startMs = performance.now()
     counter.value = scramble(counter.value, rounds)
