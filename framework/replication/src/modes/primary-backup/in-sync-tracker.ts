@@ -14,12 +14,17 @@ export class InSyncTracker {
   /** The time at which this replica became the primary. A backup's timeout never starts before this time. */
   readonly #sinceMs: number
   /**
-   * The highest log truncation point (`logBelow`) that this primary has sent in a lease renewal. Log entries
-   * below that point may be deleted as soon as the renewal is in the log.
+   * The lease renewals that may still take effect, and truncate the log. A lost renewal must not count, because no
+   * backup learns of its position, and an idle one would never take a checkpoint beyond it.
    */
-  #proposedLogBelow = 0
+  readonly #proposals: () => ReadonlyArray<Pick<TermState, "logBelow">>
 
-  constructor(state: ReplicaState, followers: BackupProgressTracker) {
+  constructor(
+    state: ReplicaState,
+    followers: BackupProgressTracker,
+    proposals: () => ReadonlyArray<Pick<TermState, "logBelow">>,
+  ) {
+    this.#proposals = proposals
     this.#state = state
     this.#followers = followers
     this.#sinceMs = state.nowMs
@@ -89,18 +94,12 @@ export class InSyncTracker {
 
   /**
    * Returns the log position below which entries can be deleted, because every replica in `inSync` has a
-   * checkpoint that covers them. The caller publishes the position in the next lease renewal, so this method
-   * also updates `#proposedLogBelow`.
+   * checkpoint that covers them.
    */
   logBelow(inSync: ReadonlyArray<Incarnation>): number {
     const { store, identity } = this.#state
     const others = inSync.filter((other) => !isSameIncarnation(other, identity))
-    const below = Math.min(
-      store.lastCheckpoint.log,
-      ...others.map((other) => this.#followers.get(other)?.log ?? 0),
-    )
-    this.#proposedLogBelow = Math.max(this.#proposedLogBelow, below)
-    return below
+    return Math.min(store.lastCheckpoint.log, ...others.map((other) => this.#followers.get(other)?.log ?? 0))
   }
 
   /**
@@ -136,7 +135,7 @@ export class InSyncTracker {
       terms.roster.voters.includes(identity.replica) &&
       !terms.isInSync(identity) &&
       follower.acknowledgedPosition >= Math.max(store.committed, terms.current.start) &&
-      follower.log >= Math.max(this.#proposedLogBelow, terms.current.logBelow) &&
+      [terms.current, ...this.#proposals()].every(({ logBelow }) => follower.log >= logBelow) &&
       nowMs - follower.lastMessageAtMs <= rules.backupTimeoutMs
     )
   }

@@ -28,7 +28,10 @@ const EXTENDED_LEASES_MAX = 30
  * A lease renewal that the primary has sent to the log, but has not yet seen among the entries that it reads
  * from the log.
  */
-interface Proposal extends Pick<TermState, "inSync" | "acknowledgements" | "horizon" | "number"> {
+interface Proposal extends Pick<
+  TermState,
+  "inSync" | "acknowledgements" | "horizon" | "number" | "logBelow"
+> {
   readonly sentAtMs: number
   /**
    * Whether this lease renewal hands the primary role to another replica. Until the primary sees the renewal
@@ -83,7 +86,7 @@ export class Lease {
   constructor(state: ReplicaState, followers: BackupProgressTracker) {
     this.#state = state
     this.#followers = followers
-    this.#inSync = new InSyncTracker(state, followers)
+    this.#inSync = new InSyncTracker(state, followers, () => this.#proposals)
     this.#lastAtRenewal = state.store.history.last
     this.#sinceMs = state.nowMs
   }
@@ -312,7 +315,8 @@ export class Lease {
     this.#lastAtRenewal = last
     this.#renewedAtMs = nowMs
     const endsTerm = successor !== undefined
-    this.#proposals.push({ number, inSync, acknowledgements, horizon, sentAtMs: nowMs, endsTerm })
+    const logBelow = this.#inSync.logBelow(inSync)
+    this.#proposals.push({ number, inSync, acknowledgements, horizon, logBelow, sentAtMs: nowMs, endsTerm })
     const renewal = {
       primary: identity,
       term: terms.current.term,
@@ -323,7 +327,7 @@ export class Lease {
       committed: store.committed,
       horizon,
       successor,
-      logBelow: this.#inSync.logBelow(inSync),
+      logBelow,
     }
     this.#lastRenewal = renewal
     this.#extension = undefined

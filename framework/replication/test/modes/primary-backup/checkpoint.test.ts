@@ -87,3 +87,20 @@ describe("a backup that cannot catch up from records", () => {
     expect(group.call("get", "a")).toEqual(returned(2 * EVERY))
   })
 })
+
+it("admits a backup to an idle group, although a lost renewal would have truncated the log beyond it", () => {
+  const { group, primary, first, second } = startGroup(asynchronous)
+  add(group, 1)
+  group.stop(first)
+  group.tell(primary, { _tag: "Checkpoint", reason: "backup" })
+  group.advance(2000)
+  group.log.isAway = true
+  group.network.cut.add(second)
+  group.advance(600) // the primary proposes to go on alone, from its own checkpoint
+  group.network.cut.clear()
+  group.advance(150)
+  group.log.isAway = false
+  group.start(first)
+  group.advance(5000)
+  expect([group.primary, inSync(group)]).toEqual([primary, expect.arrayContaining([first, second])])
+})
