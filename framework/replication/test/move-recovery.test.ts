@@ -53,6 +53,13 @@ it.for([
   },
 )
 
+it("keeps a working voter that has not recorded the latest roster, while one that stays recovers", () => {
+  const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
+  const fit = { epoch: 5, applied: 9, durable: 0 }
+  const progress = new Map(Object.entries({ b: fit, c: { ...fit, epoch: 4 }, d: fit }))
+  expect(nextMoveStep([a, b, d], { mode, roster, since: 1, progress, earlier: progress })._tag).toBe("Wait")
+})
+
 describe("a move whose election waits for a silent replica", () => {
   const stepWith = (
     lost: ReadonlyArray<ReplicaId>,

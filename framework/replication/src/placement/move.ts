@@ -94,14 +94,14 @@ function nextVotingStep(target: ReadonlyArray<ReplicaId>, view: MoveView): MoveS
   const { voters, standbys } = roster
   if (without(voters, target).length + without(target, voters).length > 0) {
     const unfit = target.flatMap((replica) => whyUnfit(replica, view) ?? [])
+    const answerOf = (voter: ReplicaId): MoveProgress | undefined =>
+      progress.get(voter) ?? view.earlier.get(voter)
     // Voters of two builds may have no vote to spare for a new voter that only claims to have the state.
-    const isUpgrading = target.some((replica) => progress.get(replica)?.hasOtherBuild === true)
+    const isUpgrading = target.some((voter) => answerOf(voter)?.hasOtherBuild === true)
     // A voter that must still fetch a checkpoint believes only the attestations of voters, so working ones stay for it.
-    const isWorking = (voter: ReplicaId): boolean => {
-      const own = progress.get(voter) ?? view.earlier.get(voter)
-      return own?.epoch === roster.epoch && own.obstacle === undefined
-    }
-    const isRecovering = !target.every(isWorking) && without(voters, target).some(isWorking)
+    const isRecovering =
+      target.map(answerOf).some((own) => !isWorking(own) || own?.epoch !== roster.epoch) &&
+      without(voters, target).map(answerOf).some(isWorking)
     if (isUpgrading || isRecovering || target.length - unfit.length < mode.quorum)
       return wait(unfit.join("; "))
     return reconfigure(view, target, without([...voters, ...standbys], target))
@@ -157,6 +157,10 @@ function primaryOf({ roster, progress }: MoveView): ReplicaId | undefined {
     const { epoch, term } = progress.get(replica) ?? {}
     return epoch === roster.epoch && term?.leased === true
   })
+}
+
+function isWorking(answer: MoveProgress | undefined): boolean {
+  return answer !== undefined && answer.obstacle === undefined
 }
 
 function whyUnfit(replica: ReplicaId, { mode, roster, progress, earlier }: MoveView): string | undefined {
