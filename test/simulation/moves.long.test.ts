@@ -15,7 +15,7 @@ const IN_BOTH_MODES = [
 
 it.each([
   { mode: "moves", covered: [...IN_BOTH_MODES, "move: with a liar and a new build"] },
-  { mode: "primary-backup-moves", covered: IN_BOTH_MODES },
+  { mode: "primary-backup-moves", covered: [...IN_BOTH_MODES, "unclean election"] },
 ])("breaks no rule in the worlds of $mode", { timeout: 600_000 }, ({ mode, covered }) => {
   const slice = { from: 30, count: 30, limits: { mode } }
   const done = runJob(slice)

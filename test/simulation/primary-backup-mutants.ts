@@ -248,9 +248,8 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     name: "holder-silent-once-removed",
     bug: "a backup removed from the roster does not stand for election although it is still in sync",
     file: BACKUP,
-    find: "!inSync.some(({ replica }) => replica === identity.replica)) return false",
-    replace:
-      "!terms.roster.voters.includes(identity.replica) || !inSync.some(({ replica }) => replica === identity.replica)) return false",
+    find: "!this.#mayStand) return false",
+    replace: "!terms.roster.voters.includes(identity.replica) || !this.#mayStand) return false",
     seed: 315,
     seedsMax: 1000,
     mode: "primary-backup",

@@ -44,3 +44,19 @@ describe("lockstep apply, with a removed replica in the in-sync set", () => {
     expect(await planOf({ applied: 9, inSync: ["r0"] }, { applied: 9, inSync: ["r0"] })).toEqual([])
   })
 })
+
+it("removes the last in-sync replica although no voter is ready before the unclean election", async () => {
+  const reportOf = (replica: string) => {
+    const term = { inSync: ["r0"], offer: { candidate: { replica }, lastTerm: 1, position: 1 } }
+    return {
+      replica,
+      live: true,
+      partitions: [{ partition: 0, role: "voter", caughtUp: true, applied: 9, term }],
+    }
+  }
+  const rosters = [{ epoch: 1, voters: ["r0", ...names], standbys: [] }]
+  const survey = { rosters, replicas: names.map(reportOf) } as unknown as GroupStatusSnapshot
+  const waitFor = async (find: (now: GroupStatusSnapshot) => Array<string>) => find(survey)[0]
+  const deployment = { names, classes: { mode: { quorum: 1 } }, waitFor } as unknown as Deployment
+  expect(await planVoterChanges(deployment, survey)).toMatchObject([{ text: "change the voters: remove r0" }])
+})

@@ -32,6 +32,11 @@ export {
   spreadPrimaries,
 } from "./membership/place-group.ts"
 export { awaitedReplicasOf } from "./membership/awaited-replicas.ts"
+export {
+  holdUncleanElections,
+  type PartitionElection,
+  uncleanElectionsOf,
+} from "./membership/unclean-election.ts"
 export { MoveRefused, MoveUnfinished } from "./membership/rebalance.ts"
 export { acceptsWorkflows, enableWorkflows } from "./messaging/enable-workflows.ts"
 export {

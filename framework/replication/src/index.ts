@@ -189,11 +189,13 @@ export {
 export type {
   InSyncRemovalReason,
   PrimaryLifecycleEvent,
+  SuccessionOffer,
   TermReport,
   TermStarted,
   TermStatus,
 } from "./protocol/term.ts"
 export { awaitedReplicas } from "./protocol/term.ts"
+export { planUncleanElection, type UncleanElectionPlan } from "./protocol/unclean-election.ts"
 export { CallerRateLimiter } from "./replica/caller-rate-limiter.ts"
 export {
   type HandoverStatus,

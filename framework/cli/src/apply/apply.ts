@@ -5,6 +5,7 @@ import { print, printStderr } from "../subcommand.ts"
 import { Deployment } from "../deployment/deployment.ts"
 import { findUnlistedLiveGroups } from "../deployment/live-groups.ts"
 import type { Manifest } from "../manifest/manifest.ts"
+import { planUncleanElections } from "./elections.ts"
 import { finishGroup, planGroupCreation, planLogGrowth, describeStaleCopies } from "./logs.ts"
 import { planLeaderChanges, planLogMoves, waitForLogMoves } from "./log-moves.ts"
 import { planMessaging } from "./messaging.ts"
@@ -27,6 +28,7 @@ export async function applyManifest(options: {
   readonly dryRun: boolean
   readonly startEmpty: ReadonlyArray<string>
   readonly forceUnlink: boolean
+  readonly acceptLoss: boolean
 }): Promise<void> {
   const project = await Deployment.readProject(options.manifest)
   await using groups = await Deployment.openAll(project, options.timeoutMs)
@@ -117,7 +119,11 @@ async function waitUntilReady(deployment: Deployment): Promise<void> {
 
 async function plan(
   deployment: Deployment,
-  options: { readonly startEmpty: ReadonlyArray<string>; readonly dryRun: boolean },
+  options: {
+    readonly startEmpty: ReadonlyArray<string>
+    readonly dryRun: boolean
+    readonly acceptLoss: boolean
+  },
 ): Promise<ReadonlyArray<ApplyStep>> {
   const first = await planGroupCreation(deployment, options.startEmpty)
   if (first !== undefined) return [first, ...(await planRateLimits(deployment))]
@@ -125,6 +131,7 @@ async function plan(
   checkNoUpgrade(deployment, survey)
   return [
     ...planLogGrowth(deployment, survey),
+    ...planUncleanElections(deployment, survey, options),
     ...(await planRateLimits(deployment, survey)),
     ...((await planPlacement(deployment, survey, options)) ?? (await planVoterChanges(deployment, survey))),
   ]

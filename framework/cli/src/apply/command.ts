@@ -18,6 +18,12 @@ export const applyCommand = Command.make(
       Flag.withDescription("Remove a link although messages still wait for it"),
       Flag.withDefault(false),
     ),
+    acceptLoss: Flag.Boolean("accept-loss").pipe(
+      Flag.withDescription(
+        "Replace the last in-sync replica of an asynchronous group, and give up its last writes",
+      ),
+      Flag.withDefault(false),
+    ),
   },
   toCommandHandler(async ({ timeout, ...flags }) => {
     const { applyManifest } = await import("./apply.ts")

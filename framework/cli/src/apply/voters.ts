@@ -1,4 +1,4 @@
-import { changeMembership, awaitedReplicasOf } from "@lockstep/operator"
+import { changeMembership, awaitedReplicasOf, uncleanElectionsOf } from "@lockstep/operator"
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
@@ -44,7 +44,11 @@ export async function planVoterChanges(
     const [wrong] = added.flatMap((name) => describeMisconfiguration(name, now, deployment) ?? [])
     if (wrong !== undefined) throw refusal(wrong)
     const absent = describeUnreadyReplicas(names, now)
-    return names.length - absent.length < classes.mode.quorum ? absent : describeUnreadyReplicas(added, now)
+    // No voter is ready before an unclean election, which is an earlier step.
+    const lacksQuorum =
+      names.length - absent.length < classes.mode.quorum &&
+      uncleanElectionsOf(now.replicas, rosters, names).length === 0
+    return lacksQuorum ? absent : describeUnreadyReplicas(added, now)
   })
   if (obstacles !== undefined) throw refusal(obstacles)
   const changes = [...added.map((name) => `add ${name}`), ...removed.map((name) => `remove ${name}`)]

@@ -25,7 +25,7 @@ import { parseReplicaIds, PEER_REPORT_TIMEOUT_MS, subscribeToPeerReports, until 
 import { RebalanceMonitor, MoveRefused } from "./rebalance.ts"
 import { MultiMasterMembershipMonitor } from "./site-change-monitor.ts"
 import { findAwaitedReplicas } from "./awaited-replicas.ts"
-import { carryOutPlacement, moveOf } from "./place-group.ts"
+import { carryOutPlacement, moveOf, type PlacementPlan } from "./place-group.ts"
 import {
   commitRoster,
   copyUntilCurrent,
@@ -33,6 +33,7 @@ import {
   type MembershipChange,
   newerRoster,
 } from "./roster-commit.ts"
+import { holdUncleanElections } from "./unclean-election.ts"
 
 /** Options for {@link changeMembership}. */
 export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name"> {
@@ -58,6 +59,11 @@ export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name">
    * milliseconds. They keep moving after the deadline. Default: 120,000.
    */
   readonly deadlineMs?: number
+  /**
+   * For an asynchronous `primaryBackup` group: if a partition's in-sync replicas are removed and silent, or have lost
+   * their disks, elect its most advanced replica. This gives up the writes that it lacks. Default: false.
+   */
+  readonly acceptLoss?: boolean
 }
 
 /**
@@ -174,14 +180,16 @@ export async function changeMembership(options: ChangeMembershipOptions): Promis
     const descriptor = await describeGroup(connection, group)
     checkSigningKey(connection.key, descriptor, "operator")
     const { rosters } = descriptor
+    const { partition } = options
+    const move =
+      descriptor.placement !== undefined || partition !== undefined
+        ? planOneMove(descriptor, { wanted, mode, partition })
+        : undefined
+    const staying = [...wanted.voters, ...wanted.standbys]
+    if (options.acceptLoss === true)
+      await holdUncleanElections(connection, descriptor, { staying, deadlineMs, partition })
     const logs = rosters.map((_, index) => ({ group, partition: Partition(index) }))
-    if (descriptor.placement !== undefined || options.partition !== undefined)
-      await moveOnePartition(connection, descriptor, {
-        wanted,
-        mode,
-        deadlineMs,
-        partition: options.partition,
-      })
+    if (move !== undefined) await carryOutPlacement(connection, move, { deadlineMs })
     else if (mode.uses.includes("log")) await changeVoters(connection, logs, { wanted, mode, group, rosters })
     else if (mode.moves === undefined) await changeSites(connection, descriptor, { wanted, mode, deadlineMs })
     else await rebalanceActors(connection, logs, { wanted, mode, moves: mode.moves, deadlineMs })
@@ -201,12 +209,10 @@ const STILL_AWAITED =
  */
 const REBALANCE_DEADLINE_MS = 120_000
 
-function moveOnePartition(
-  connection: Connection,
+function planOneMove(
   group: GroupDescriptor,
-  change: MembershipChange & { readonly deadlineMs: number; readonly partition: number | undefined },
-): Promise<void> {
-  const { wanted, mode, partition = -1 } = change
+  { wanted, mode, partition = -1 }: MembershipChange & { readonly partition: number | undefined },
+): PlacementPlan {
   const roster = group.rosters[partition]
   if (group.placement === undefined)
     throw new TypeError(
@@ -218,11 +224,7 @@ function moveOnePartition(
     )
   checkVoters(wanted.voters, mode.holders)
   const pool = { mode, replicas: wanted.voters, voters: group.placement.voters }
-  return carryOutPlacement(
-    connection,
-    { group, pool, moves: [moveOf(Partition(partition), roster, wanted.voters)] },
-    change,
-  )
+  return { group, pool, moves: [moveOf(Partition(partition), roster, wanted.voters)] }
 }
 
 /**

@@ -27,6 +27,7 @@ import { requestHandOver } from "./hand-over.ts"
 import { movePartition, PlacementUnfinished } from "./partition-move.ts"
 import { planVoters, type Pool } from "./pool.ts"
 import { MoveRefused } from "./rebalance.ts"
+import { holdUncleanElections } from "./unclean-election.ts"
 
 /** Options for {@link placeGroup}. */
 export interface PlaceGroupOptions extends Omit<ConnectionOptions, "name">, Pool {
@@ -34,6 +35,11 @@ export interface PlaceGroupOptions extends Omit<ConnectionOptions, "name">, Pool
   readonly group?: string
   /** Time that one step of a move may take, such as copying a partition, in milliseconds. Default: 120,000. */
   readonly deadlineMs?: number
+  /**
+   * For an asynchronous `primaryBackup` group: if a partition's in-sync replicas are removed and silent, or have lost
+   * their disks, elect its most advanced replica. This gives up the writes that it lacks. Default: false.
+   */
+  readonly acceptLoss?: boolean
   /** Receives a sentence when a partition has moved, and every few seconds while a move waits. */
   readonly onProgress?: (text: string) => void
 }
@@ -62,7 +68,11 @@ export async function placeGroup(options: PlaceGroupOptions): Promise<GroupDescr
   const group = GroupName(options.group ?? "main")
   const connection = await openConnection({ ...options, name: "lockstep-place-group" })
   try {
-    await carryOutPlacement(connection, await planMoves(connection, group, options), options)
+    const plan = await planMoves(connection, group, options)
+    const { replicas: staying, deadlineMs = DEADLINE_MS } = options
+    if (options.acceptLoss === true)
+      await holdUncleanElections(connection, plan.group, { staying, deadlineMs })
+    await carryOutPlacement(connection, plan, options)
     const placed = await describeGroup(connection, group)
     if (options.mode.traits.decides === "primary") await spreadPrimaries(connection, placed)
     return placed

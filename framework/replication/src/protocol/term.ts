@@ -98,6 +98,8 @@ export interface TermStatus extends TermReport {
   readonly leased: boolean
   /** Position of the latest replication record that this replica knows to be committed. */
   readonly committed: number
+  /** The log can be truncated below this position, because every in-sync replica has a later checkpoint. */
+  readonly logBelow?: number
   /**
    * For each in-sync backup, the number of replication records by which it is behind the primary. Known only
    * on the primary.
@@ -120,6 +122,23 @@ export interface TermStatus extends TermReport {
    * from recent contact with the backups. Known only on the primary.
    */
   readonly margin: number | undefined
+  /** Set on an asynchronous backup that only an operator can make the primary, because it may lack writes. */
+  readonly offer?: SuccessionOffer | undefined
+}
+
+/** What a backup would keep and lose as the winner of an unclean election. */
+export interface SuccessionOffer {
+  readonly candidate: { readonly replica: ReplicaId; readonly incarnation: string }
+  /** The term that the backup would lead. */
+  readonly term: number
+  /** The number of the current term's last lease renewal. */
+  readonly after: number
+  /** The term of the backup's last record. */
+  readonly lastTerm: number
+  /** The position of the backup's last record. */
+  readonly position: number
+  /** Maximum number of acknowledged records after that position. */
+  readonly lossWindow: number
 }
 
 /**

@@ -25,6 +25,7 @@ describe("the kinds of log entries", () => {
       "14 Finished",
       "15 Skip",
       "16 Lift",
+      "17 UncleanElection",
     ])
   })
 
@@ -50,6 +51,15 @@ describe("the kinds of log entries", () => {
       )
     expect(tagsOf(candidacy)).toEqual(["Candidacy", undefined, undefined])
     expect(tagsOf(waiver)).toEqual([undefined, undefined, "AbandonBuild"])
+  })
+
+  it("keep the bytes of an unclean election, which only the operator may write", () => {
+    const candidate = { replica: ReplicaId("r0"), incarnation: "a" }
+    const payload = PRIMARY_BACKUP_ENTRIES.encode("UncleanElection", { candidate, term: 2, after: 7 })
+    expect(payload.toString("hex")).toBe("4c1102723001610207")
+    expect(
+      ["replica.r0", OPERATOR_SOURCE].map((source) => PRIMARY_BACKUP_ENTRIES.read({ source, payload })?._tag),
+    ).toEqual([undefined, "UncleanElection"])
   })
 
   it("keep the bytes of verdicts", () => {

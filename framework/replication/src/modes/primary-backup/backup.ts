@@ -1,5 +1,6 @@
 import type { ExecutionResult } from "@lockstep/actor"
 import { Malformed, type ReplicaId } from "@lockstep/core"
+import type { SuccessionOffer } from "../../protocol/term.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import {
   encodeAcknowledgement,
@@ -109,6 +110,33 @@ export class Backup {
   /** The latest time by which this backup has committed every write that was acknowledged before it. */
   get freshAtMs(): number {
     return this.#fresh.atMs
+  }
+
+  /**
+   * Whether this replica was an asynchronous primary without an in-sync backup, and its disk has since lost
+   * acknowledged writes. It would win the election, and erase them on the other replicas too.
+   */
+  get hasLostWrites(): boolean {
+    const { terms, store, identity, options } = this.#state
+    const { primary, inSync, committed } = terms.current
+    return (
+      options.shelf !== undefined &&
+      terms.roster.voters.some((voter) => voter !== identity.replica) &&
+      [primary, ...inSync].every((other) => other?.replica === identity.replica) &&
+      !terms.isInSync(identity) &&
+      store.history.last < committed &&
+      this.#allowsUncleanElection
+    )
+  }
+
+  /** Returns undefined if this replica may stand for election by itself. */
+  get offer(): SuccessionOffer | undefined {
+    const { terms, store, identity } = this.#state
+    const { term, number, horizon } = terms.current
+    if (term === 0 || this.#mayStand || !this.#allowsUncleanElection) return undefined
+    const { last: position, lastTerm } = store.history
+    const lossWindow = Math.max(0, horizon - position)
+    return { candidate: identity, term: term + 1, after: number, lastTerm, position, lossWindow }
   }
 
   /** Handles an election or a lease renewal read from the log. */
@@ -232,6 +260,18 @@ export class Backup {
     then?.(executed)
   }
 
+  /** A removed replica also stands until a primary drops it from the in-sync set: it may hold writes that others lack. */
+  get #mayStand(): boolean {
+    const { terms, identity } = this.#state
+    return terms.current.inSync.some(({ replica }) => replica === identity.replica) && !this.hasLostWrites
+  }
+
+  /** A replica of an earlier version would skip the operator's entry, and could elect itself in the same term. */
+  get #allowsUncleanElection(): boolean {
+    const { rules, capabilities } = this.#state
+    return rules.replication === "asynchronous" && capabilities.lacking("unclean").length === 0
+  }
+
   get #hasPromised(): boolean {
     const { term, number } = this.#state.terms.current
     return this.#promise?.term === term && this.#promise.after === number
@@ -286,10 +326,8 @@ export class Backup {
    */
   #suspectsPrimary(): boolean {
     const { terms, rules, nowMs, identity } = this.#state
-    const { term, primary, inSync } = terms.current
-    // a removed replica also stands until a primary drops it from the in-sync set: it may hold writes that
-    // the others do not
-    if (this.#state.isLeaving || !inSync.some(({ replica }) => replica === identity.replica)) return false
+    const { term, primary } = terms.current
+    if (this.#state.isLeaving || !this.#mayStand) return false
     if (term === 0) return true
     const leaseMs = nowMs - this.#leaseAtMs
     if (leaseMs < rules.leaseMs) return false

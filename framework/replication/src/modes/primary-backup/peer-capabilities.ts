@@ -3,8 +3,8 @@ import type { ReplicaId } from "@lockstep/core"
 import type { Incarnation } from "./term-entry.ts"
 import type { TermTracker } from "./term-tracker.ts"
 
-/** A feature whose records or messages not every replica process can use. */
-type RecordFeature = "deletion" | "errors" | "messaging" | "attempts" | "deltas" | "grants"
+/** A feature whose records, messages or log entries not every replica process can use. */
+type RecordFeature = "deletion" | "errors" | "messaging" | "attempts" | "deltas" | "grants" | "unclean"
 
 /**
  * A process announces its features with these letters, after a `+` at the end of its incarnation id. Earlier
@@ -17,12 +17,13 @@ const LETTERS: Readonly<Record<RecordFeature, string>> = {
   attempts: "a",
   deltas: "c",
   grants: "g",
+  unclean: "u",
 }
 
 /** Returns the incarnation id of a process with these classes. `id` is the process's random id. */
 export function incarnationIdOf(id: string, definitions: ReadonlyMap<string, ActorDefinition>): string {
-  const { deletion, errors, messaging, attempts, deltas, grants } = LETTERS
-  return `${id}+${deletion}${errors}${usesMessaging(definitions) ? messaging + attempts : ""}${deltas}${grants}`
+  const { deletion, errors, messaging, attempts, deltas, grants, unclean } = LETTERS
+  return `${id}+${deletion}${errors}${usesMessaging(definitions) ? messaging + attempts : ""}${deltas}${grants}${unclean}`
 }
 
 /** Tracks which features the other replicas have announced, so that a primary leaves none of them behind. */

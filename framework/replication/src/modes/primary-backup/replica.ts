@@ -49,6 +49,8 @@ const IDLE_MS = 100
 
 const NEEDS_MESSAGING =
   "the group has used messages, timers or events, but no class of this build has `messaging: true`. No data was changed. Start this replica with a build that has such a class"
+const LOST_WRITES =
+  "its disk lacks writes that it acknowledged as the only in-sync replica. Start it on the disk that it had, or run lockstep apply --accept-loss, which elects the most advanced replica"
 
 /**
  * The replica-side protocol of the primary-backup mode for one partition. The replica acts as either the
@@ -120,11 +122,16 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     const { seq: applied, chain } = this.#logCursor
     const { lastCheckpoint, actors, sessions } = this.#store
     const { outbox } = this.#store.storedOutbox
+    const isCurrent =
+      this.#isCaughtUp && this.#fetch === undefined && this.#logCursor.waitReason === undefined
+    const backup =
+      isCurrent && this.#halted === undefined && this.#role instanceof Backup ? this.#role : undefined
+    const hasLostWrites = backup?.hasLostWrites === true
     return {
       applied,
       chain,
       from: Math.max(1, applied),
-      caughtUp: this.#isCaughtUp && this.#fetch === undefined && this.#logCursor.waitReason === undefined,
+      caughtUp: isCurrent && !hasLostWrites,
       halted: this.#halted,
       actors,
       resident: actors,
@@ -137,10 +144,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       onProbation: this.#options.probation === "open",
       probation: this.#options.probation,
       schema: supportedSchemaOf(this.#state),
-      waits: this.#lagging?.waitReason ?? this.#logCursor.waitReason,
+      waits: hasLostWrites ? LOST_WRITES : (this.#lagging?.waitReason ?? this.#logCursor.waitReason),
       repeated: 0,
       malformed: this.#malformed,
-      term: termStatus(this.#state, this.#role),
+      term: termStatus(this.#state, this.#role, backup?.offer),
       messaging: outbox && (() => messagingViewOf(this.#state, this.#role, outbox)),
       stored: () => ({
         read: (type, key) => this.#store.row(actorRowId(type, key), "committed"),

@@ -5,6 +5,7 @@ import {
   defineEntries,
   entryKind,
   type EnvelopeOf,
+  operatorSource,
   replicaSource,
 } from "@lockstep/core"
 import {
@@ -102,6 +103,14 @@ export interface PrimaryElectionCandidacy {
   readonly position: number
 }
 
+/**
+ * An operator's log entry that makes `candidate` the only in-sync replica of an asynchronous group, and so gives up the
+ * writes that it lacks. The entry counts under the same conditions as a candidacy.
+ */
+export interface UncleanElection extends Pick<PrimaryElectionCandidacy, "candidate" | "term" | "after"> {
+  readonly _tag: "UncleanElection"
+}
+
 const INCARNATION_LENGTH_MAX = 64
 
 export const incarnationCodec: Codec<Incarnation> = struct({
@@ -146,6 +155,11 @@ export const PRIMARY_BACKUP_ENTRIES = defineEntries({
     body: candidacyCodec,
   }),
   Messaging: MESSAGING_ENTRY,
+  UncleanElection: entryKind({
+    kind: 17,
+    writer: operatorSource,
+    body: struct({ candidate: incarnationCodec, term: varint, after: varint }),
+  }),
 })
 
 /** A decoded log entry of a primary-backup group. */

@@ -1,7 +1,7 @@
 import { classVersionsOf } from "@lockstep/actor"
 import { encodePeerReport, type Schema } from "@lockstep/core"
 import type { MessagingView, ReplicaRole } from "../../protocol/status.ts"
-import type { TermStatus } from "../../protocol/term.ts"
+import type { SuccessionOffer, TermStatus } from "../../protocol/term.ts"
 import type { Backup } from "./backup.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { Primary } from "./primary.ts"
@@ -10,7 +10,11 @@ import { VOTERS_MIN } from "./term-tracker.ts"
 import { describeSharedModeOptions } from "./setting-mismatches.ts"
 
 /** Returns the status of the current term, including this replica's role and counters. */
-export function termStatus(state: ReplicaState, role: Primary | Backup): TermStatus {
+export function termStatus(
+  state: ReplicaState,
+  role: Primary | Backup,
+  offer: SuccessionOffer | undefined,
+): TermStatus {
   const isPrimary = role instanceof Primary
   return {
     ...summarizeCurrentTerm(state),
@@ -19,11 +23,13 @@ export function termStatus(state: ReplicaState, role: Primary | Backup): TermSta
     executing: isPrimary ? role.executing : 0,
     leased: isPrimary && role.leased,
     committed: state.store.committed,
+    logBelow: state.terms.current.logBelow,
     lag: isPrimary ? role.lag : new Map(),
     truncated: state.truncated,
     degradedCommands: state.degradedCommands,
     failovers: state.failovers,
     margin: isPrimary ? role.margin : undefined,
+    offer,
   }
 }
 

@@ -23,6 +23,7 @@ import {
   inSyncSetCodec,
   type LeaseRenewal,
   type TermEntry,
+  type UncleanElection,
 } from "./term-entry.ts"
 
 /** Minimum number of voters in a roster: the primary alone. */
@@ -177,6 +178,8 @@ export class TermTracker {
         return this.renew(entry, timeNs)
       case "Candidacy":
         return this.candidacy(entry, timeNs)
+      case "UncleanElection":
+        return this.#nominate(entry, timeNs)
       case "Reconfiguration": {
         const change = this.reconfigure(entry.roster, source, timeNs)
         return change === "nothing" ? undefined : change
@@ -235,11 +238,9 @@ export class TermTracker {
 
   candidacy(candidacy: PrimaryElectionCandidacy, timeNs: bigint): TermChange {
     this.#clampDeadlines(timeNs)
-    const { term, number, inSync, leaseEndNs } = this.#current
     const { candidate } = candidacy
-    const isNamed = inSync.some(({ replica }) => replica === candidate.replica)
-    if (candidacy.term !== term + 1 || candidacy.after !== number || timeNs < leaseEndNs || !isNamed)
-      return "nothing"
+    const isNamed = this.#current.inSync.some(({ replica }) => replica === candidate.replica)
+    if (!this.#isElectionOpen(candidacy, timeNs) || !isNamed) return "nothing"
     if (this.#candidacies.size === 0) this.#firstCandidacyNs = timeNs
     this.#candidacies.set(candidate.replica, candidacy)
     return this.#elect(timeNs) ? "elected" : "candidacy"
@@ -290,6 +291,25 @@ export class TermTracker {
       saved.candidacies.map((each) => [each.candidate.replica, { _tag: "Candidacy", ...each }]),
     )
     if (reader.remaining > 0) this.#leaseNs = reader.uint64() // absent in checkpoints of older versions of Lockstep
+  }
+
+  /** The candidate must still stand, because only its own candidacy can name a position that is on its disk. */
+  #nominate(election: UncleanElection, timeNs: bigint): TermChange {
+    this.#clampDeadlines(timeNs)
+    if (this.#rules.replication !== "asynchronous" || !this.#isElectionOpen(election, timeNs))
+      return "nothing"
+    this.#candidacies.clear()
+    this.#current = { ...this.#current, inSync: [election.candidate] }
+    return "membership"
+  }
+
+  /** Whether the lease has ended, and no renewal or election has followed the renewal that an entry names. */
+  #isElectionOpen(
+    { term, after }: Pick<PrimaryElectionCandidacy, "term" | "after">,
+    timeNs: bigint,
+  ): boolean {
+    const current = this.#current
+    return term === current.term + 1 && after === current.number && timeNs >= current.leaseEndNs
   }
 
   /**

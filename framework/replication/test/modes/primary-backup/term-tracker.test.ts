@@ -56,6 +56,31 @@ function group(options: PrimaryBackupOptions) {
   return { terms, primary, backups, candidacy, leave }
 }
 
+describe("an unclean election", () => {
+  const candidate = { replica: ReplicaId("late"), incarnation: "first" }
+  const election = { _tag: "UncleanElection", candidate, term: 2, after: 1 } as const
+
+  it("lets only its candidate win, and reports the loss", () => {
+    const { terms, primary, candidacy } = group({ replication: "asynchronous" })
+    terms.apply(election, OPERATOR_SOURCE, atMs(5000))
+    expect(terms.candidacy(candidacy(primary, 6), atMs(5001))).toBe("nothing")
+    expect(terms.candidacy(candidacy(candidate, 2), atMs(5002))).toBe("elected")
+    expect(terms.current).toMatchObject({ term: 2, inSync: [candidate], start: 2, lossWindow: 4 })
+  })
+
+  it.for([
+    ["during a lease", "asynchronous", election, 1009],
+    ["after a later renewal", "asynchronous", { ...election, after: 0 }, 5000],
+    ["after another election", "asynchronous", { ...election, term: 1 }, 5000],
+    ["in a synchronous group", "synchronous", election, 5000],
+  ] as const)("has no effect %s", ([, replication, entry, timeMs]) => {
+    const { terms } = group({ replication })
+    const before = terms.current
+    terms.apply(entry, OPERATOR_SOURCE, atMs(timeMs))
+    expect(terms.current).toEqual(before)
+  })
+})
+
 describe("an election", () => {
   it("needs just as many candidacies after an in-sync replica is removed, because it may hold records that others are missing", () => {
     const { terms, primary, backups, candidacy, leave } = group({

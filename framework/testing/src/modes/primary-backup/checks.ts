@@ -57,7 +57,8 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
   // a disk restored from an old backup can bring back writes that were lost with an earlier primary
   const mayReturn =
     scenario.setting.replication === "asynchronous" && (run.world.faults["disk-rolled-back"] ?? 0) > 0
-  const isWhole = survives && lost.length === 0 && !mayReturn
+  const uncleanTerms = [...run.succession.uncleanTerms]
+  const isWhole = survives && lost.length === 0 && !mayReturn && uncleanTerms.length === 0
   const linearizable = isWhole ? checkRunLinearizability(world, findings) : undefined
   if (survives) {
     if (!mayReturn)
@@ -67,6 +68,7 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
           // any replica that holds all acknowledged writes may become the next primary, even one that missed
           // an election
           mayPassOver: scenario.setting.replication !== "asynchronous",
+          uncleanTerms,
         }),
       )
     checkRecovery(run, findings)

@@ -63,6 +63,12 @@ export class FaultBudget {
     })
   }
 
+  /** Whether this replica has recovered from every loss of its disk. */
+  hasDisk(index: number): boolean {
+    this.#dropRecovered()
+    return !this.#lostDisks.has(index)
+  }
+
   /** Whether a fault of this kind may be injected into this replica now. */
   allows(kind: string, index: number): boolean {
     if (this.#scenario.purpose !== "survive" || this.isSpare(index)) return true

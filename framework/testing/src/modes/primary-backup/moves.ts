@@ -1,3 +1,4 @@
+import type { ReplicaId } from "@lockstep/core"
 import type { MoveProgress } from "@lockstep/replication"
 import type { SimulatedHost } from "../../placement/host.ts"
 import { type PoolHooks, SimulatedPool } from "../../placement/pool.ts"
@@ -31,8 +32,35 @@ function generateMovesScenario(seed: number, limits: ScenarioConstraints): Moves
   const ordinary = generatePrimaryBackupScenario(seed, { ...limits, purpose: "survive" })
   const { replicas } = ordinary.setting
   const layout = { replicas, voters: replicas, zones: replicas + random.integer(0, 1) }
-  return { ...withPool(ordinary, layout, random), mode: "primary-backup-moves" }
+  const placed = withPool(ordinary, layout, random)
+  const events = [...placed.events, ...generateLastInSyncLoss(placed, random)].toSorted(
+    (a, b) => a.atMs - b.atMs,
+  )
+  return { ...placed, events, mode: "primary-backup-moves" }
 }
+
+/** In half of the asynchronous worlds, the backups fall out of sync, and the primary then dies or loses its disk. */
+function generateLastInSyncLoss(
+  { setting, durationMs }: MovesScenario,
+  random: Random,
+): ReadonlyArray<PrimaryBackupFault> {
+  if (setting.replication !== "asynchronous" || random.chance(0.5)) return []
+  const lateMs = setting.timing.backupTimeoutMs + 500
+  const atMs = random.integer(500, durationMs - lateMs - 1)
+  const common = { target: 0, amount: random.real() }
+  return [
+    { ...common, kind: BACKUPS_DOWN, atMs, durationMs: lateMs + random.exponential(500) },
+    {
+      ...common,
+      kind: random.pick(["replica-dead", "replica-dead", "zone-dead", "zone-lost"]),
+      atMs: atMs + lateMs,
+      durationMs: random.exponential(2000),
+      ofPrimary: true,
+    },
+  ]
+}
+
+const BACKUPS_DOWN = "backups-down"
 
 /** The run of a partition whose replicas come and go with its roster. */
 export class MovesRun extends PrimaryBackupRun implements PoolHooks {
@@ -47,11 +75,26 @@ export class MovesRun extends PrimaryBackupRun implements PoolHooks {
 
   override inject(fault: PrimaryBackupFault, happen: ApplyFault): void {
     if (LOG_AND_CLIENT_FAULTS.some((kind) => kind === fault.kind)) return happen(fault)
-    const victims = this.operator.victimsOf(fault).map(({ index }) => index)
-    if (!POOL_FAULTS.some((kind) => kind === fault.kind))
-      return super.inject({ ...fault, target: victims[0] ?? 0 }, happen)
     const budget = this.faultBudget
-    if (!budget.isSpare(...victims) || !this.#leavesQuorum(fault)) return
+    const { listed } = this.operator
+    if (fault.kind === BACKUPS_DOWN) {
+      for (const { index } of listed.filter((host) => host.index !== budget.primary))
+        super.inject({ ...fault, kind: fault.amount < 0.5 ? "crash" : "deaf", target: index }, happen)
+      return
+    }
+    if (POOL_FAULTS.some((kind) => kind === fault.kind)) {
+      const primary =
+        fault.ofPrimary === true ? listed.findIndex(({ index }) => index === budget.primary) : -1
+      return this.#strikeMachines(primary < 0 ? fault : { ...fault, target: primary }, happen)
+    }
+    super.inject({ ...fault, target: this.operator.victimsOf(fault)[0]?.index ?? 0 }, happen)
+  }
+
+  #strikeMachines(fault: PrimaryBackupFault, happen: ApplyFault): void {
+    const budget = this.faultBudget
+    const hosts = this.operator.victimsOf(fault)
+    const victims = hosts.map(({ index }) => index)
+    if (!(budget.isSpare(...victims) || this.#leavesSuccessor(hosts)) || !this.#leavesQuorum(fault)) return
     happen(fault, (end) => {
       for (const index of victims) budget.begin(fault.kind, index)
       end(() => victims.forEach((index) => budget.end(index)))
@@ -72,13 +115,28 @@ export class MovesRun extends PrimaryBackupRun implements PoolHooks {
     return isInSync === true ? "it is in the in-sync set" : undefined
   }
 
-  /** Whether an in-sync replica outlives the fault, and a quorum of the voters unless the victims can be replaced. */
-  #leavesQuorum(fault: PrimaryBackupFault): boolean {
-    const { kind } = fault
+  protected override survivors(): ReadonlyArray<ReplicaId> {
+    return this.operator.hosts.filter(({ isDead }) => !isDead).map(({ name }) => name)
+  }
+
+  /** Whether an asynchronous group keeps a voter with a state that the log continues, for an unclean election. */
+  #leavesSuccessor(victims: ReadonlyArray<SimulatedHost>): boolean {
+    const { scenario, operator, log } = this.world
+    const { firstSeq } = log.state("", false)
+    const others = this.operator.hosts.filter(
+      (host) => !victims.includes(host) && operator.stated.voters.includes(host.name),
+    )
+    return (
+      scenario.setting.replication === "asynchronous" &&
+      others.some(
+        ({ index, progress }) => this.faultBudget.hasDisk(index) && (progress?.applied ?? 0) + 1 >= firstSeq,
+      )
+    )
+  }
+
+  /** Whether a quorum of the voters outlives the fault, unless the operator can replace its victims. */
+  #leavesQuorum({ kind }: PrimaryBackupFault): boolean {
     if (!kind.endsWith("-dead")) return true
-    const dead = [...this.operator.victimsOf(fault), ...this.operator.hosts.filter(({ isDead }) => isDead)]
-    if (this.succession.electable.every(({ replica }) => dead.some(({ name }) => name === replica)))
-      return false
     const { mode, scenario } = this.world
     const deaths = new Set(this.operator.hosts.flatMap(({ isDead, zone }) => (isDead ? zone : []))).size
     const isReplaceable = deaths === 0 && (kind === "replica-dead" || scenario.pool.zones > mode.replicas)

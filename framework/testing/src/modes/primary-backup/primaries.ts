@@ -33,12 +33,16 @@ export interface JournalRangeOfTerm {
  * the log recorded as the start of the new term.
  *
  * `mayPassOver` relaxes the check for a previous primary that created records but acknowledged none of them.
- * The new primary may then continue the history of an earlier primary instead.
+ * The new primary may then continue the history of an earlier primary instead. So may the winner of an unclean
+ * election, whose term is one of `uncleanTerms`.
  */
 export function checkNewPrimariesContinueHistory(
   terms: ReadonlyArray<JournalRangeOfTerm>,
   announcements: ReadonlyArray<Pick<TermAnnouncement, "report">>,
-  { mayPassOver = false }: { readonly mayPassOver?: boolean } = {},
+  {
+    mayPassOver = false,
+    uncleanTerms = [],
+  }: { readonly mayPassOver?: boolean; readonly uncleanTerms?: ReadonlyArray<number> } = {},
 ): ReadonlyArray<string> {
   const starts = new Map(announcements.map(({ report }) => [report.term, report.position]))
   return terms.flatMap(({ term, first }, i) => {
@@ -50,7 +54,8 @@ export function checkNewPrimariesContinueHistory(
       ]
     const before = terms[i - 1]?.last
     const since = mayPassOver ? terms.slice(0, i).findLastIndex(acknowledgedItsOwn) : i - 1
-    const may = terms.slice(Math.max(0, since), i)
+    const isUnclean = uncleanTerms.some((one) => one <= term && one > (terms[i - 1]?.term ?? 0))
+    const may = terms.slice(isUnclean ? 0 : Math.max(0, since), i)
     const isPrefix = first.before === undefined || may.some(({ last }) => historyContains(first.before, last))
     return isPrefix
       ? []

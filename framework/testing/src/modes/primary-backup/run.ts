@@ -26,6 +26,7 @@ import {
   type FailoverStep,
 } from "./scenario.ts"
 import { TermObserver } from "./term-tracker.ts"
+import { scheduleUncleanElections } from "./unclean-elections.ts"
 import { WallClocks } from "./wall-clock.ts"
 
 /**
@@ -163,6 +164,16 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
         executor.run(execution, done)
       },
     }
+  }
+
+  schedule(): void {
+    if (this.world.scenario.setting.replication === "asynchronous")
+      scheduleUncleanElections(this.world, () => this.survivors())
+  }
+
+  /** Returns the replicas that are not gone for good. */
+  protected survivors(): ReadonlyArray<ReplicaId> {
+    return this.world.replicas.map(({ replica }) => replica)
   }
 
   inject(fault: PrimaryBackupFault, happen: ApplyFault): void {

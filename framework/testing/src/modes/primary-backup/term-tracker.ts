@@ -28,6 +28,8 @@ export class TermObserver {
   failovers = 0
   /** Number of planned hand-overs, in which a primary passed its role to a successor. */
   handovers = 0
+  /** The terms for which an operator's unclean election has taken effect. */
+  readonly uncleanTerms = new Set<number>()
   readonly #log: SimulatedLog
   readonly #rules: PrimaryBackupRules
   readonly #terms: TermTracker
@@ -69,12 +71,6 @@ export class TermObserver {
   get primary(): Incarnation | undefined {
     this.#catchUp()
     return this.#terms.current.primary
-  }
-
-  /** The replicas that could win the next election. After an asynchronous failover, `quorums` may list more. */
-  get electable(): ReadonlyArray<Incarnation> {
-    this.#catchUp()
-    return this.#terms.current.inSync
   }
 
   /**
@@ -170,6 +166,7 @@ export class TermObserver {
       if (envelope === undefined) continue
       const change = this.#terms.apply(envelope, entry.source, this.#timeNs)
       if (this.#terms.current.number > 0) this.#lastAnnounced = this.#terms.current
+      if (envelope._tag === "UncleanElection" && change !== "nothing") this.uncleanTerms.add(envelope.term)
       if (change !== "elected") continue
       if (envelope._tag === "Renewal") this.handovers++
       else if (term > 0) this.failovers++
