@@ -36,6 +36,16 @@ export const PLACEMENT_MUTANTS: ReadonlyArray<Mutant> = [
     seedsMax: 100,
   },
   {
+    name: "truncation-believes-one-voter",
+    bug: "the operator truncates the log up to a checkpoint that only one voter reports",
+    file: MOVE,
+    find: "provenPositionOf(view, (voter) => progress.get(voter)?.durable)",
+    replace: "Math.max(...roster.voters.map((voter) => progress.get(voter)?.durable ?? 0))",
+    mode: "moves",
+    seed: 0,
+    seedsMax: 500,
+  },
+  {
     name: "voters-share-zone",
     bug: "two voters of a partition share a zone",
     file: PLANNER,

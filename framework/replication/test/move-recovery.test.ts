@@ -2,14 +2,37 @@ import { CORE_ENTRIES, digest, type Entry, Epoch, initialRoster, ReplicaId } fro
 import { describe, expect, it } from "vitest"
 import {
   CheckpointCertificateScanner,
+  type MoveProgress,
   type MoveStep,
+  type MoveView,
   nextMoveStep,
+  planUncleanElection,
   primaryBackup,
   stateMachine,
 } from "../src/index.ts"
 
 const [a, b, c, d] = [ReplicaId("a"), ReplicaId("b"), ReplicaId("c"), ReplicaId("d")]
 const roster = { epoch: Epoch(5), voters: [a, b, c], standbys: [d] }
+const voting = stateMachine({ faults: 1, faultModel: "byzantine" })
+
+function viewOf(
+  answers: Iterable<readonly [string, MoveProgress]>,
+  changes: Partial<MoveView> = {},
+): MoveView {
+  const progress = new Map(answers)
+  const operator = { lost: [], delay: "short", requested: undefined, isTruncated: false } as const
+  return {
+    mode: voting,
+    roster,
+    since: 1,
+    unread: 0,
+    progress,
+    earlier: progress,
+    absent: new Set(),
+    ...operator,
+    ...changes,
+  }
+}
 
 describe("a replica that has missed several rosters", () => {
   const certifiedBy = (replicas: ReadonlyArray<ReplicaId>, since: number): ReadonlyArray<number> => {
@@ -42,22 +65,101 @@ it.for([
 ] as const)(
   "swaps %s while one that stays recovers, and none while it runs another build",
   ([, running, step]) => {
-    const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
     const fit = { epoch: 5, applied: 9, durable: 0 }
     const steps = [false, true].map((hasOtherBuild) => {
       const unfit = { ...fit, obstacle: "is waiting", hasOtherBuild }
       const progress = new Map(running.map((replica) => [replica, replica === a ? unfit : fit]))
-      return nextMoveStep([a, b, d], { mode, roster, since: 1, progress, earlier: progress })._tag
+      return nextMoveStep([a, b, d], viewOf(progress))._tag
     })
     expect(steps).toEqual([step, "Wait"])
   },
 )
 
 it("keeps a working voter that has not recorded the latest roster, while one that stays recovers", () => {
-  const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
   const fit = { epoch: 5, applied: 9, durable: 0 }
   const progress = new Map(Object.entries({ b: fit, c: { ...fit, epoch: 4 }, d: fit }))
-  expect(nextMoveStep([a, b, d], { mode, roster, since: 1, progress, earlier: progress })._tag).toBe("Wait")
+  expect(nextMoveStep([a, b, d], viewOf(progress))._tag).toBe("Wait")
+})
+
+describe("before a new replica joins", () => {
+  const stepWith = (durable: ReadonlyArray<number>, changes: Partial<MoveView> = {}): MoveStep => {
+    const answers = durable.map(
+      (seq, i) => ["abc".charAt(i), { epoch: 5, applied: 90 + i, durable: seq }] as const,
+    )
+    return nextMoveStep([a, b, d], viewOf(answers, { roster: { ...roster, standbys: [] }, ...changes }))
+  }
+
+  it("the log is truncated at a new checkpoint, which more than one voter reports", () => {
+    expect(stepWith([10, 10, 10])._tag).toBe("Checkpoint")
+    expect(stepWith([10, 10, 80], { requested: 80 })._tag).toBe("Wait")
+    expect(stepWith([10, 80, 1000], { requested: 80 })).toEqual({ _tag: "Truncate", below: 80 })
+    expect(stepWith([10, 80, 80], { isTruncated: true })).toMatchObject({ roster: { standbys: [d] } })
+  })
+
+  it("a voter that lags keeps its entries", () => {
+    expect(stepWith([10, 91, 91], { requested: 80 })).toEqual({ _tag: "Truncate", below: 90 })
+  })
+
+  it("the move waits for a busy voter's checkpoint, but not for an absent one's, nor beyond its deadline", () => {
+    const waits: ReadonlyArray<Partial<MoveView>> = [{}, { absent: new Set([b, c]) }, { delay: "overdue" }]
+    const steps = waits.map((changes) => stepWith([10], { requested: 80, ...changes })._tag)
+    expect(steps).toEqual(["Wait", "Truncate", "Truncate"])
+  })
+})
+
+describe("a proposed roster whose entry may be truncated", () => {
+  const known = { ...roster, standbys: [] }
+  const later = { ...roster, epoch: Epoch(6) }
+  const stepWith = (...reports: ReadonlyArray<readonly [typeof roster, number]>): MoveStep => {
+    const answers = reports.map(
+      ([own, applied], i) =>
+        ["abc".charAt(i), { epoch: own.epoch, roster: own, applied, durable: 0 }] as const,
+    )
+    return nextMoveStep([a, b, c], viewOf(answers, { roster: known, unread: 20 }))
+  }
+
+  it("is adopted if f+1 voters have it", () => {
+    expect(stepWith([later, 20], [later, 20], [known, 20])).toMatchObject({ _tag: "Adopt", roster: later })
+  })
+
+  it("is dropped only if f+1 voters have read the truncated entries without it", () => {
+    expect(stepWith([later, 20], [known, 20], [known, 20])._tag).toBe("Done")
+    expect(stepWith([later, 20], [known, 20], [known, 19])._tag).toBe("Wait")
+    expect(stepWith()._tag).toBe("Wait")
+  })
+})
+
+describe("an unclean election, after c was the last replica in sync", () => {
+  const reportOf = (replica: ReplicaId, lastTerm: number, position: number, applied = 9) => {
+    const offer = {
+      candidate: { replica, incarnation: "i" },
+      term: 4,
+      after: 1,
+      lastTerm,
+      position,
+      lossWindow: 0,
+    }
+    return [replica, { applied, term: { inSync: [c], leased: false, offer } }] as const
+  }
+  const [ofA, ofB, ofD] = [reportOf(a, 2, 50), reportOf(b, 3, 40), reportOf(d, 3, 30)]
+  const planWith = (reports: ReadonlyArray<typeof ofA>, staying = [a, b, d]) =>
+    planUncleanElection(new Map(reports), { roster, staying })
+
+  it("elects the member with the latest record", () => {
+    expect(planWith([ofA, ofB, ofD])).toMatchObject({ gone: [c], offer: { candidate: { replica: b } } })
+  })
+
+  it("waits for a member that stays, until it has read the log", () => {
+    for (const reports of [
+      [ofA, ofD],
+      [ofA, reportOf(b, 3, 40, 8), ofD],
+    ])
+      expect(planWith(reports)).toMatchObject({ _tag: "Wait", awaited: [b] })
+  })
+
+  it("does not take place while the operator keeps c", () => {
+    expect(planWith([ofA, ofB, ofD], [a, b, c, d])).toBeUndefined()
+  })
 })
 
 describe("a move whose election waits for a silent replica", () => {
@@ -69,7 +171,7 @@ describe("a move whose election waits for a silent replica", () => {
     const answer = { epoch: 5, applied: 9, durable: 0, term: { inSync, leased: false } }
     const progress = new Map([a, b, d].map((replica) => [replica, answer]))
     const mode = primaryBackup({ replication: "synchronous", replicas: 3, inSyncMin })
-    return nextMoveStep([a, b, d], { mode, roster, since: 1, progress, earlier: progress, lost })
+    return nextMoveStep([a, b, d], viewOf(progress, { mode, lost, delay: "long" }))
   }
 
   it("names the replica, and keeps its data", () => {

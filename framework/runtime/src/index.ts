@@ -24,7 +24,6 @@ export {
   HAND_OVER,
   LIFT,
   MOVE,
-  type MoveAnswer,
   OFFER,
   OUTBOX,
   STATUS,

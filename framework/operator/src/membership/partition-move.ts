@@ -13,12 +13,13 @@ import {
 } from "@lockstep/nats"
 import {
   encodeCheckpointRequest,
+  type MoveProgress,
   type MoveStep,
+  type MoveView,
   nextMoveStep,
   type ReplicationMode,
 } from "@lockstep/replication"
-import { agree, ask, HAND_OVER, MOVE, type MoveAnswer, until } from "@lockstep/runtime"
-import { readCertificates } from "../logs/log-certificates.ts"
+import { ask, HAND_OVER, MOVE } from "@lockstep/runtime"
 import { appendAsOperator } from "../logs/log-padding.ts"
 import { copyUntilCurrent, MembershipConflict } from "./roster-commit.ts"
 
@@ -54,12 +55,11 @@ export interface MoveOptions {
   readonly onWait?: (obstacle: string) => void
 }
 
+type SettledRoster = Pick<MoveView, "roster" | "since" | "unread">
+
 const POLL_MS = 50
 const ANSWER_TIMEOUT_MS = 1000
 const NOTICE_MS = 5000
-const CERTIFICATE_POLL_MS = 200
-/** A primary's log has a renewal among this many last entries. */
-const RENEWAL_ENTRIES = 100
 
 /** Brings a partition of a placed group to its new voters. Rejects with PlacementUnfinished or MembershipConflict. */
 export function movePartition(connection: Connection, log: LogRef, options: MoveOptions): Promise<void> {
@@ -72,14 +72,15 @@ class PartitionMove {
   readonly #log: LogRef
   readonly #options: MoveOptions
   /** Undefined while the log may have a later roster than the metadata. */
-  #current: { readonly roster: Roster; readonly since: number } | undefined
+  #current: SettledRoster | undefined
   #proposed: Roster | undefined
-  #answers: ReadonlyMap<string, MoveAnswer> = new Map()
+  #answers: ReadonlyMap<string, MoveProgress> = new Map()
   /** The replicas to ask. Those that have left stay here, because the question makes them delete their files. */
   readonly #members = new Set<ReplicaId>()
   /** The members that were not connected at the last question. */
   readonly #absent = new Set<string>()
-  #isShortened = false
+  #requested: number | undefined
+  #isTruncated = false
   #epoch = 0
   #stepStartMs = performance.now()
   #noticedMs = performance.now()
@@ -91,74 +92,65 @@ class PartitionMove {
   }
 
   async run(): Promise<void> {
-    const { deadlineMs, onWait } = this.#options
     for (;;) {
-      const isSlow = performance.now() - this.#noticedMs > NOTICE_MS
-      const step = await this.#advance(isSlow ? "slow" : "timely").catch((cause: unknown): MoveStep => {
+      const delay = this.#delay
+      const step = await this.#advance(delay).catch((cause: unknown): MoveStep => {
         if (cause instanceof LogUnavailable)
           return { _tag: "Wait", why: `its log is unavailable (${cause.detail})` }
         throw cause
       })
       if (step._tag === "Done") return
-      if (step._tag === "Reconfigure") continue
-      if (performance.now() - this.#stepStartMs > deadlineMs)
-        throw new PlacementUnfinished(this.#log.partition, step.why)
-      if (isSlow) {
+      if (step._tag === "Reconfigure" || step._tag === "Truncate") continue
+      if (delay === "overdue") throw new PlacementUnfinished(this.#log.partition, step.why)
+      if (delay === "long") {
         this.#noticedMs = performance.now()
-        onWait?.(step.why)
+        this.#options.onWait?.(step.why)
       }
       await sleep(POLL_MS)
     }
   }
 
-  async #advance(pace: "slow" | "timely"): Promise<MoveStep> {
-    const [connection, log, { mode, voters }] = [this.#connection, this.#log, this.#options]
-    const { roster, since } = this.#current ?? (await this.#settle())
+  get #delay(): MoveView["delay"] {
+    if (performance.now() - this.#stepStartMs > this.#options.deadlineMs) return "overdue"
+    return performance.now() - this.#noticedMs > NOTICE_MS ? "long" : "short"
+  }
+
+  async #advance(delay: MoveView["delay"]): Promise<MoveStep> {
+    const { mode, voters, lost } = this.#options
+    const current = this.#current ?? (await this.#settle())
     const earlier = this.#answers
-    const progress = (this.#answers = await this.#ask(roster))
-    const later = this.#reportedAfter(roster)
-    if (later !== undefined) {
-      await this.#settle(later)
-      return { _tag: "Wait", why: "the stream's metadata lacks the latest roster" }
-    }
-    const lost = pace === "slow" ? this.#options.lost : []
-    const step = nextMoveStep(voters, { mode, roster, since, progress, earlier, lost })
-    if (
-      step._tag === "Reconfigure" &&
-      !this.#isShortened &&
-      voters.some((voter) => !this.#members.has(voter))
-    ) {
-      this.#isShortened = true
-      await this.#shortenLog(roster)
-      return this.#advance("timely")
-    }
+    const progress = (this.#answers = await this.#ask(current.roster))
+    const [absent, requested, isTruncated] = [this.#absent, this.#requested, this.#isTruncated]
+    const view = { ...current, mode, progress, earlier, absent, lost, delay, requested, isTruncated }
+    const step = nextMoveStep(voters, view)
     if (step._tag === "Reconfigure") return this.#reconfigure(step.roster)
-    if (step._tag === "HandOver")
-      await ask(HAND_OVER, { connection, ...log }, step.to, { timeoutMs: POLL_MS })
-    if (step._tag === "Checkpoint" && pace === "slow")
-      await appendAsOperator(connection, log, encodeCheckpointRequest())
-    if (step._tag === "Done") await proposeRoster(connection, log, undefined)
+    await this.#carryOut(step)
     return step
   }
 
-  /** A new replica replays a complete log, however long. Truncation makes it copy a checkpoint instead. */
-  async #shortenLog(roster: Roster): Promise<void> {
-    const [connection, log, { mode, deadlineMs }] = [this.#connection, this.#log, this.#options]
-    const able = roster.voters.filter(
-      (voter) => !this.#absent.has(voter) && this.#answers.get(voter)?.obstacle === undefined,
-    )
-    const isVoted = mode.traits.decides === "votes"
-    const from = isVoted
-      ? await appendAsOperator(connection, log, encodeCheckpointRequest())
-      : Math.max(1, slowestOf(this.#answers) - RENEWAL_ENTRIES)
-    const { certificates, firstSeq } = await until(() => readCertificates(connection, log, mode, from), {
-      timeoutMs: able.length >= mode.holders ? deadlineMs : 0,
-      intervalMs: CERTIFICATE_POLL_MS,
-      isDone: (found) => !isVoted || found.certificates.durable !== undefined,
-    })
-    // Voters that lag keep their entries.
-    const below = Math.min(certificates.durable?.seq ?? 0, slowestOf(await this.#ask(roster)))
-    if (below > firstSeq) await truncateLog(connection, log, below)
+  async #carryOut(step: Exclude<MoveStep, { readonly _tag: "Reconfigure" }>): Promise<void> {
+    const [connection, log] = [this.#connection, this.#log]
+    switch (step._tag) {
+      case "Adopt":
+        await this.#settle(step.roster)
+        return
+      case "HandOver":
+        await ask(HAND_OVER, { connection, ...log }, step.to, { timeoutMs: POLL_MS })
+        return
+      case "Checkpoint": {
+        const seq = await appendAsOperator(connection, log, encodeCheckpointRequest())
+        this.#requested ??= seq
+        return
+      }
+      case "Truncate":
+        await truncateLog(connection, log, step.below)
+        this.#isTruncated = true
+        this.#stepStartMs = performance.now()
+        return
+      case "Done":
+        return proposeRoster(connection, log, undefined)
+      case "Wait":
+    }
   }
 
   async #reconfigure(next: Roster): Promise<MoveStep> {
@@ -176,7 +168,7 @@ class PartitionMove {
   }
 
   /** Copies the log's roster, or a later `known` one, to the metadata. */
-  async #settle(known?: Roster): Promise<{ readonly roster: Roster; readonly since: number }> {
+  async #settle(known?: Roster): Promise<SettledRoster> {
     const [connection, log, proposed] = [this.#connection, this.#log, this.#proposed]
     known ??= await readRosterFromStreamMetadata(connection, log)
     const roster = await copyUntilCurrent(connection, log, known, this.#options.mode)
@@ -189,10 +181,11 @@ class PartitionMove {
       throw new LogUnavailable(connection.nats.getServer(), "no leader confirms the roster")
     if (roster.epoch > this.#epoch) this.#stepStartMs = this.#noticedMs = performance.now()
     this.#epoch = roster.epoch
-    return (this.#current = { roster, since: state.rosterSince ?? state.lastSeq })
+    const unread = state.proposedRoster === undefined ? 0 : state.firstSeq - 1
+    return (this.#current = { roster, since: state.rosterSince ?? state.lastSeq, unread })
   }
 
-  #ask({ epoch, voters, standbys }: Roster): Promise<ReadonlyMap<string, MoveAnswer>> {
+  #ask({ epoch, voters, standbys }: Roster): Promise<ReadonlyMap<string, MoveProgress>> {
     const { group, partition } = this.#log
     for (const member of [...voters, ...standbys]) this.#members.add(member)
     const [replicas, absent] = [[...this.#members], this.#absent]
@@ -209,17 +202,4 @@ class PartitionMove {
       },
     )
   }
-
-  /** Returns a later roster that a quorum of the voters has. Its entry may be truncated, and was never copied. */
-  #reportedAfter({ epoch, voters }: Roster): Roster | undefined {
-    const later = voters.flatMap((voter) => {
-      const { roster } = this.#answers.get(voter) ?? {}
-      return roster !== undefined && roster.epoch > epoch ? [[voter, roster] as const] : []
-    })
-    return agree(new Map(later), this.#options.mode.quorum)
-  }
-}
-
-function slowestOf(answers: ReadonlyMap<string, MoveAnswer>): number {
-  return Math.min(...Array.from(answers.values(), ({ applied }) => applied))
 }

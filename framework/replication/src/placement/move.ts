@@ -1,4 +1,4 @@
-import { Epoch, type ReplicaId, type Roster } from "@lockstep/core"
+import { Epoch, isSameMembership, type ReplicaId, type Roster } from "@lockstep/core"
 import type { ReplicationMode } from "../protocol/mode.ts"
 import type { ReplicaStatus } from "../protocol/status.ts"
 import type { TermStatus } from "../protocol/term.ts"
@@ -8,49 +8,65 @@ export interface MoveProgress {
   /** The latest epoch that the replica has both read in the log and recorded on its disk. */
   readonly epoch: number
   readonly applied: number
-  /** The position of the latest checkpoint that enough voters have stored. */
+  /** The log position of the latest checkpoint that enough voters have stored. */
   readonly durable: number
+  /** The replica's own roster, if it hosts the partition. */
+  readonly roster?: Roster | undefined
   /** The reason that the replica could not vote now, as the predicate of a sentence. */
   readonly obstacle?: string | undefined
   /** Whether the replica runs another build than the active one. */
   readonly hasOtherBuild?: boolean
-  readonly term?: Pick<TermStatus, "inSync" | "leased"> | undefined
+  readonly term?: Pick<TermStatus, "inSync" | "leased" | "offer"> | undefined
 }
 
-/** The operator's view of a partition. A move has no other state, so another operator can continue its move. */
+/** The operator's view of a partition. Only the roster must outlive an operator, so another can continue its move. */
 export interface MoveView {
-  readonly mode: Pick<ReplicationMode, "quorum" | "traits">
-  /** The roster in the log, which the stream's metadata also has. */
+  readonly mode: Pick<ReplicationMode, "quorum" | "holders" | "traits">
+  /** The roster in the stream's metadata. No entry that the log still holds has a later one. */
   readonly roster: Roster
   /** A log position at which `roster` is in effect. */
   readonly since: number
+  /** If the metadata also has a proposed roster, the number of truncated entries. Its entry may be one of them. */
+  readonly unread: number
   readonly progress: ReadonlyMap<string, MoveProgress>
   /** The answers of a moment before. A replica keeps up if it has reached the position that a quorum had then. */
   readonly earlier: ReadonlyMap<string, MoveProgress>
-  /**
-   * The replicas whose data the operator gives up if the election of a primary waits for them. Pass them only once in
-   * a few seconds, because a roster has that effect only after the last lease has ended.
-   */
-  readonly lost?: ReadonlyArray<ReplicaId>
+  /** The replicas that are not connected. Any other that does not answer may only be busy. */
+  readonly absent: ReadonlySet<string>
+  /** The replicas whose data the operator gives up if the election of a primary waits for them. */
+  readonly lost: ReadonlyArray<ReplicaId>
+  /** The wait for the current step. It is `"long"` once in a few seconds, and `"overdue"` after the deadline. */
+  readonly delay: "short" | "long" | "overdue"
+  /** The log position of this operator's first request for a checkpoint. */
+  readonly requested: number | undefined
+  /** Whether this operator has carried out a `Truncate` step. */
+  readonly isTruncated: boolean
 }
 
 export type MoveStep =
   /** Append the roster, and copy it to the stream's metadata. */
   | { readonly _tag: "Reconfigure"; readonly roster: Roster }
+  /** Copy this roster to the metadata. Its entry was truncated before any operator had done so. */
+  | { readonly _tag: "Adopt"; readonly roster: Roster; readonly why: string }
   | { readonly _tag: "HandOver"; readonly to: ReplicaId; readonly why: string }
-  /** Wait, and request a checkpoint if the wait is long. A new roster usually causes one by itself. */
+  /** Append a request for a checkpoint. */
   | { readonly _tag: "Checkpoint"; readonly why: string }
+  | { readonly _tag: "Truncate"; readonly below: number }
   | { readonly _tag: "Wait"; readonly why: string }
   | { readonly _tag: "Done" }
+
+const NO_CHECKPOINT = "too few voters have stored a checkpoint"
 
 /**
  * Returns the next step that brings a partition to the voters `target`.
  *
- * 1. The new replicas become standbys, one at a time, and copy the state.
+ * 1. The log is truncated. The new replicas become standbys, one at a time, and copy the state.
  * 2. Once they keep up, they become voters, and the old voters become standbys.
  * 3. Once the voters have stored the state, the standbys leave the roster, which makes them delete their files.
  */
 export function nextMoveStep(target: ReadonlyArray<ReplicaId>, view: MoveView): MoveStep {
+  const check = nextRosterCheck(view)
+  if (check !== undefined) return check
   const { voters, standbys } = view.roster
   const joining = without(target, voters)
   const unlisted = without(joining, standbys)
@@ -61,6 +77,7 @@ export function nextMoveStep(target: ReadonlyArray<ReplicaId>, view: MoveView): 
   if (hasPrimary && primaryOf(view) === undefined) return nextElectionStep(target, view)
   const [unready] = without(joining, unlisted).flatMap((replica) => whyUnfit(replica, view) ?? [])
   if (unready !== undefined) return wait(unready)
+  if (unlisted.length > 0 && !view.isTruncated) return nextTruncationStep(view)
   // Loading a large state blocks a replica. Its other partitions mask one such replica, but not several.
   if (unlisted.length > 0) return reconfigure(view, voters, [...standbys, ...unlisted.slice(0, 1)])
   return hasPrimary ? nextPrimaryStep(target, view) : nextVotingStep(target, view)
@@ -72,10 +89,11 @@ export function moveProgressOf(status: ReplicaStatus, recordedEpoch: number): Mo
   return {
     epoch: Math.min(roster.epoch, recordedEpoch),
     applied,
-    durable,
+    durable: term?.logBelow ?? durable,
+    roster,
     obstacle: obstacleOf(status),
     hasOtherBuild: build?.executes === false,
-    term: term && { inSync: term.inSync, leased: term.leased },
+    term: term && { inSync: term.inSync, leased: term.leased, offer: term.offer },
   }
 }
 
@@ -87,6 +105,42 @@ export function moveProgressOf(status: ReplicaStatus, recordedEpoch: number): Mo
 export function hostingOf(replica: ReplicaId, roster: Roster, recordedEpoch: number): "host" | "delete" {
   const isListed = roster.voters.includes(replica) || roster.standbys.includes(replica)
   return isListed || roster.epoch <= recordedEpoch ? "host" : "delete"
+}
+
+/** Only the replicas know whether the log has taken a proposed roster before it was truncated. */
+function nextRosterCheck(view: MoveView): MoveStep | undefined {
+  const { roster, progress, unread } = view
+  const reported = roster.voters.flatMap((voter) => progress.get(voter)?.roster ?? [])
+  const isProven = (one: Roster): boolean =>
+    reported.filter((other) => other.epoch === one.epoch && isSameMembership(one, other)).length >=
+    witnessesOf(view)
+  const later = reported.find((one) => one.epoch > roster.epoch && isProven(one))
+  if (later !== undefined)
+    return { _tag: "Adopt", roster: later, why: "the stream's metadata lacks the latest roster" }
+  const unchangedUpTo = provenPositionOf(view, (voter) => {
+    const own = progress.get(voter)
+    return own?.roster?.epoch === roster.epoch ? own.applied : 0
+  })
+  return unchangedUpTo < unread
+    ? wait("too few voters confirm the roster after an interrupted move")
+    : undefined
+}
+
+/** A new replica replays a complete log, however long. Truncation makes it copy a checkpoint instead. */
+function nextTruncationStep(view: MoveView): MoveStep {
+  const { mode, roster, progress, absent, requested, delay } = view
+  const durable = provenPositionOf(view, (voter) => progress.get(voter)?.durable)
+  const able = roster.voters.filter(
+    (voter) => !absent.has(voter) && progress.get(voter)?.obstacle === undefined,
+  )
+  // The move only gets slower without a recent checkpoint, so it does not fail for the lack of one.
+  if (mode.traits.decides === "votes" && able.length >= mode.holders && delay !== "overdue") {
+    if (requested === undefined) return { _tag: "Checkpoint", why: NO_CHECKPOINT }
+    if (durable < requested) return wait(NO_CHECKPOINT)
+  }
+  // Replicas that lag keep their entries.
+  const positions = [...roster.voters, ...roster.standbys].flatMap((one) => progress.get(one)?.applied ?? [])
+  return { _tag: "Truncate", below: Math.max(1, Math.min(durable, ...positions)) }
 }
 
 function nextVotingStep(target: ReadonlyArray<ReplicaId>, view: MoveView): MoveStep {
@@ -109,25 +163,27 @@ function nextVotingStep(target: ReadonlyArray<ReplicaId>, view: MoveView): MoveS
   // One of these voters is correct, so the log has the certificate.
   const witnesses = voters.filter((voter) => (progress.get(voter)?.durable ?? 0) >= since)
   if (witnesses.length >= mode.quorum) return reconfigure(view, voters, [])
-  return { _tag: "Checkpoint", why: "too few voters have stored a checkpoint" }
+  // A new roster usually causes a checkpoint by itself.
+  return { _tag: view.delay === "long" ? "Checkpoint" : "Wait", why: NO_CHECKPOINT }
 }
 
 /** An election can need every in-sync replica. A roster ends the wait for those that it does not name as voters. */
 function nextElectionStep(target: ReadonlyArray<ReplicaId>, view: MoveView): MoveStep {
-  const { mode, roster, progress, lost = [] } = view
+  const { mode, roster, progress, lost, delay } = view
   const [latest] = [...progress.values()].toSorted((a, b) => b.applied - a.applied)
   const inSync = latest?.epoch === roster.epoch ? (latest.term?.inSync ?? []) : []
   const silent = inSync.filter((replica) => progress.get(replica)?.term === undefined)
   if (silent.length === 0) return wait("the partition has no primary")
   if (silent.length === inSync.length)
     return wait(
-      `no running replica is known to have every acknowledged write, so start ${silent.join(" or ")} on its disk, or restore a backup`,
+      `no running replica is known to have every acknowledged write, so start ${silent.join(" or ")} on its disk, or ${latest?.term?.offer === undefined ? "restore the group" : "remove it and accept the loss of its last writes"}`,
     )
   const staying = without([...new Set([...roster.voters, ...inSync])], silent)
   // Readers of the log reject a roster with fewer voters than a quorum.
   const added = without(target, [...staying, ...silent]).slice(0, Math.max(0, mode.quorum - staying.length))
   const voters = [...staying, ...added]
-  if (voters.length < mode.quorum || without(silent, lost).length > 0)
+  // A roster gives up replicas only after the last lease has ended, so an immediate one would have no effect.
+  if (voters.length < mode.quorum || without(silent, lost).length > 0 || delay !== "long")
     return wait(`the partition has no primary, and its election may wait for ${silent.join(", ")}`)
   return reconfigure(view, voters, without([...roster.voters, ...roster.standbys], voters))
 }
@@ -163,14 +219,26 @@ function isWorking(answer: MoveProgress | undefined): boolean {
   return answer !== undefined && answer.obstacle === undefined
 }
 
-function whyUnfit(replica: ReplicaId, { mode, roster, progress, earlier }: MoveView): string | undefined {
+function whyUnfit(replica: ReplicaId, view: MoveView): string | undefined {
+  const { roster, progress, earlier } = view
   const own = progress.get(replica)
   if (own === undefined) return `${replica} does not respond`
   if (own.obstacle !== undefined) return `${replica} ${own.obstacle}`
   if (own.epoch !== roster.epoch) return `${replica} has not read the latest roster`
-  const positions = roster.voters.map((voter) => (earlier.get(voter) ?? progress.get(voter))?.applied ?? 0)
-  const lag = (positions.toSorted((a, b) => b - a)[mode.quorum - 1] ?? 0) - own.applied
+  const lag =
+    provenPositionOf(view, (voter) => (earlier.get(voter) ?? progress.get(voter))?.applied) - own.applied
   return lag > 0 ? `${replica} is ${lag} log entries behind` : undefined
+}
+
+/** Returns the highest position that a correct voter is known to report. */
+function provenPositionOf(view: MoveView, positionOf: (voter: ReplicaId) => number | undefined): number {
+  const positions = view.roster.voters.map((voter) => positionOf(voter) ?? 0)
+  return positions.toSorted((a, b) => b - a)[witnessesOf(view) - 1] ?? 0
+}
+
+/** Returns how many voters must say the same, so that one of them is correct. */
+function witnessesOf({ mode }: MoveView): number {
+  return mode.traits.decides === "votes" ? mode.quorum : 1
 }
 
 function obstacleOf({

@@ -1,16 +1,7 @@
 // The operator's questions to replicas. `ask` sends any of them, and `serve` answers it. Replicas and operators of
 // all versions exchange these bytes, and the permissions of all versions allow these subjects.
 import { randomBytes } from "node:crypto"
-import {
-  ClientId,
-  digest,
-  encode,
-  OPERATOR_SOURCE,
-  Partition,
-  printable,
-  ReplicaId,
-  type Roster,
-} from "@lockstep/core"
+import { ClientId, digest, encode, OPERATOR_SOURCE, Partition, printable, ReplicaId } from "@lockstep/core"
 import {
   type Connection,
   type GroupDescriptor,
@@ -315,14 +306,11 @@ export interface MoveRequest {
   readonly epoch: number
 }
 
-/** `roster` is the replica's own, if it hosts the partition. */
-export type MoveAnswer = MoveProgress & { readonly roster?: Roster | undefined }
-
 /**
  * Tells a replica that a partition's metadata has a roster of this epoch, and asks for its progress there. The
  * subjects are those of {@link OFFER}, whose decoders ignore these bytes.
  */
-export const MOVE: Question<GroupPlace, MoveRequest, MoveAnswer> = {
+export const MOVE: Question<GroupPlace, MoveRequest, MoveProgress> = {
   audience: "each",
   requestSubject: OFFER.requestSubject,
   answerSubject: OFFER.answerSubject,
@@ -335,7 +323,7 @@ export const MOVE: Question<GroupPlace, MoveRequest, MoveAnswer> = {
   },
   encodeAnswer: (answer, id) => encodeJson({ move: id, ...answer }),
   decodeAnswer(bytes, id) {
-    const { move, ...answer }: MoveAnswer & { move: unknown } = JSON.parse(textOf(bytes))
+    const { move, ...answer }: MoveProgress & { move: unknown } = JSON.parse(textOf(bytes))
     const { epoch, applied, durable, obstacle, roster } = answer
     if (move !== id || ![epoch, applied, durable].every(Number.isSafeInteger)) return undefined
     return {

@@ -1,8 +1,8 @@
 import { invariant, Partition, type Roster } from "@lockstep/core"
 import { placedVotersOf, readStreamInfo, readStreamState, streamName } from "@lockstep/nats"
-import { hostingOf, moveProgressOf } from "@lockstep/replication"
+import { hostingOf, type MoveProgress, moveProgressOf } from "@lockstep/replication"
 import { installSeed } from "../backup/seed-install.ts"
-import { MOVE, type MoveAnswer, type MoveRequest } from "../control/questions.ts"
+import { MOVE, type MoveRequest } from "../control/questions.ts"
 import { serve } from "../control/serve.ts"
 import { PlacementMarker } from "../storage/placement-marker.ts"
 import type { GroupSetup, HostedPartitions } from "./hosted-partitions.ts"
@@ -73,7 +73,7 @@ export class PlacementFollower {
     for (const stop of this.#stops) stop()
   }
 
-  async #answer(request: MoveRequest): Promise<MoveAnswer | undefined> {
+  async #answer(request: MoveRequest): Promise<MoveProgress | undefined> {
     const marker = this.#markers[request.partition]
     if (marker === undefined) return undefined
     const partition = Partition(request.partition)
@@ -82,7 +82,7 @@ export class PlacementFollower {
     const { status, live, checkpoints } = this.#hosted.get(partition) ?? {}
     const failure = this.#failures.get(partition)
     if (status === undefined) return { epoch: 0, applied: 0, durable: 0, obstacle: failure }
-    const progress = { ...moveProgressOf(status, marker.epoch), roster: status.roster }
+    const progress = moveProgressOf(status, marker.epoch)
     if (checkpoints === undefined) return { ...progress, obstacle: "has no data directory" }
     return {
       ...progress,

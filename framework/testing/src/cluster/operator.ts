@@ -1,6 +1,8 @@
 import {
   decodeEnvelope,
   Epoch,
+  invariant,
+  isSameMembership,
   rosterRejectionReason,
   OPERATOR_SOURCE,
   ReplicaId,
@@ -159,11 +161,27 @@ export class SimulatedOperator {
     )
   }
 
+  /** Whether the log has a later roster than its metadata, in an entry that is not truncated. */
+  get canReadLaterRoster(): boolean {
+    const isLater = this.#readLog().epoch > this.copy.epoch
+    return isLater && (this.#since ?? 0) >= this.#options.log.state("", false).firstSeq
+  }
+
   /** Copies the log's roster to its metadata. */
   publishCopy(): void {
+    this.#writeCopy(this.#readLog(), this.#since)
+  }
+
+  /** Writes a roster to the metadata whose position is unknown. */
+  adopt(roster: Roster): void {
+    invariant(isSameMembership(roster, this.#readLog()), "the operator adopts only the log's roster")
+    this.#writeCopy(this.#current, undefined)
+  }
+
+  #writeCopy(roster: Roster, since: number | undefined): void {
     this.#earlierCopies.push({ roster: this.copy, rosterSince: this.copySince })
-    this.copy = this.#readLog()
-    this.copySince = this.#since
+    this.copy = roster
+    this.copySince = since
     if (this.announced?.epoch === this.copy.epoch) this.announced = undefined
   }
 

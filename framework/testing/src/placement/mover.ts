@@ -1,4 +1,4 @@
-import { OPERATOR_SOURCE, type ReplicaId, type Roster } from "@lockstep/core"
+import { invariant, OPERATOR_SOURCE, type ReplicaId, type Roster } from "@lockstep/core"
 import {
   encodeCheckpointRequest,
   type MoveProgress,
@@ -17,6 +17,8 @@ import { type PlacedScenario, zoneShareOf } from "./scenario.ts"
 const STEP_MS = 100
 /** At this interval, the operator requests a checkpoint, or gives up dead replicas, if a step waits for that. */
 const SLOW_STEPS = 20
+/** The deadline of a truncation. Other steps have none, because the operator would only repeat the command. */
+const TRUNCATION_STEPS_MAX = 100
 
 interface MoverHooks {
   answerOf(host: SimulatedHost): MoveProgress | undefined
@@ -31,6 +33,10 @@ interface Run {
   progress: Map<string, MoveProgress>
   earlier: ReadonlyMap<string, MoveProgress>
   steps: number
+  /** The end of the log when the operator last read its metadata. */
+  lastSeq: number
+  requested: number | undefined
+  isTruncated: boolean
 }
 
 /** Simulates `lockstep apply`: plans the placement, and carries out the steps of the partition's move. */
@@ -66,7 +72,15 @@ export class SimulatedMover {
     const [target = [], ...others] = planPlacement(this.#pool, [operator.copy, ...this.#others], rules)
     this.#others = others.map((voters) => ({ voters, standbys: [] }))
     this.#killedForMs = killedForMs
-    this.#run = { target, progress: new Map(), earlier: new Map(), steps: 0 }
+    this.#run = {
+      target,
+      progress: new Map(),
+      earlier: new Map(),
+      steps: 0,
+      lastSeq: this.#world.log.entries().length,
+      requested: undefined,
+      isTruncated: false,
+    }
     this.waits = "the move has just begun"
     this.#ask(this.#run)
   }
@@ -115,36 +129,51 @@ export class SimulatedMover {
   #step(run: Run): void {
     const { mode, operator, log } = this.#world
     if (log.isUnavailable) return
-    if (operator.stated !== operator.copy) return operator.publishCopy()
+    if (operator.canReadLaterRoster) return operator.publishCopy()
     const isSlow = ++run.steps % SLOW_STEPS === 0
-    const lost = this.#hosts.filter(({ isDead }) => isDead && isSlow).map(({ name }) => name)
+    const isOverdue = !run.isTruncated && run.requested !== undefined && run.steps > TRUNCATION_STEPS_MAX
+    const lost = this.#hosts.filter(({ isDead }) => isDead).map(({ name }) => name)
     const isLed = [...run.progress.values()].some(({ term }) => term?.leased)
-    const target =
-      this.#mayBlockElection && !isLed ? run.target.filter((name) => !lost.includes(name)) : run.target
-    const step = nextMoveStep(target, {
+    const isBlocked = this.#mayBlockElection && !isLed && isSlow
+    const step = nextMoveStep(isBlocked ? run.target.filter((name) => !lost.includes(name)) : run.target, {
       ...run,
       mode,
-      lost,
       roster: operator.copy,
-      since: operator.copySince ?? 0,
+      since: operator.copySince ?? run.lastSeq,
+      unread: operator.announced === undefined ? 0 : log.state("", false).firstSeq - 1,
+      absent: new Set(this.#hosts.filter(({ replica }) => !replica.isUp).map(({ name }) => name)),
+      lost,
+      delay: isSlow ? "long" : isOverdue ? "overdue" : "short",
     })
-    this.waits = "why" in step ? step.why : "the roster changes"
-    if (step._tag !== "Checkpoint" || isSlow) this.#carryOut(step)
+    this.waits = "why" in step ? step.why : "the next step has begun"
+    if (step._tag === "Reconfigure" || step._tag === "Done")
+      invariant(operator.stated === operator.copy, "the operator acts on the log's roster")
+    this.#carryOut(step, run)
   }
 
-  #carryOut(step: MoveStep): void {
-    const { log, network } = this.#world
+  #carryOut(step: MoveStep, run: Run): void {
+    const { log, network, operator } = this.#world
     switch (step._tag) {
       case "Reconfigure":
         return this.#reconfigure(step.roster)
+      case "Adopt":
+        this.#world.count("move: only the replicas know the roster")
+        run.lastSeq = log.entries().length
+        return operator.adopt(step.roster)
       case "HandOver":
         for (const { name, replica } of this.#hosts)
           network.send("log", name, "hand-over", "connection", () =>
             replica.request({ _tag: "HandOver", to: step.to }),
           )
         return
-      case "Checkpoint":
-        return void log.append(OPERATOR_SOURCE, OPERATOR_SOURCE, encodeCheckpointRequest())
+      case "Checkpoint": {
+        const result = log.append(OPERATOR_SOURCE, OPERATOR_SOURCE, encodeCheckpointRequest())
+        if (result?._tag === "Appended") run.requested ??= result.seq
+        return
+      }
+      case "Truncate":
+        run.isTruncated = true
+        return log.truncate(step.below)
       case "Done":
         this.waits = undefined
         return

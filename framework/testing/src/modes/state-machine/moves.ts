@@ -147,8 +147,8 @@ export class MovesRun extends StateMachineRun implements PoolHooks {
   /** A liar claims that everything is ready, also after it has left the roster. */
   answerOf({ index, progress, isDead }: SimulatedHost): MoveProgress | undefined {
     if (!this.isLiar(index) || isDead) return progress
-    const { epoch } = this.world.operator.stated
-    return { epoch, applied: Number.MAX_SAFE_INTEGER, durable: Number.MAX_SAFE_INTEGER }
+    const roster = this.world.operator.copy
+    return { epoch: roster.epoch, roster, applied: Number.MAX_SAFE_INTEGER, durable: Number.MAX_SAFE_INTEGER }
   }
 
   /** Judges by the disks, and not by what the replicas say about them. */
