@@ -14,7 +14,14 @@ const IN_BOTH_MODES = [
 ]
 
 it.each([
-  { mode: "moves", covered: [...IN_BOTH_MODES, "move: with a liar and a new build"] },
+  {
+    mode: "moves",
+    covered: [
+      ...IN_BOTH_MODES,
+      "move: with a liar and a new build",
+      "move: only the replicas know the roster",
+    ],
+  },
   { mode: "primary-backup-moves", covered: [...IN_BOTH_MODES, "unclean election"] },
 ])("breaks no rule in the worlds of $mode", { timeout: 600_000 }, ({ mode, covered }) => {
   const slice = { from: 30, count: 30, limits: { mode } }
@@ -29,5 +36,16 @@ it.each([6188, 9198])(
   (from) => {
     const slice = { from, count: 1, limits: { mode: "moves" } }
     expect(replays(runJob(slice), slice)).toEqual([])
+  },
+)
+
+it(
+  "ends a move whose roster is truncated, while a liar denies it and another voter lags",
+  { timeout: 120_000 },
+  () => {
+    const slice = { from: 2126, count: 1, limits: { mode: "moves" } }
+    const done = runJob(slice)
+    expect(replays(done, slice)).toEqual([])
+    expect(done.totals.faults).toHaveProperty(["move: a proposed roster is appended again"])
   },
 )

@@ -25,7 +25,8 @@ function viewOf(
     mode: voting,
     roster,
     since: 1,
-    unread: 0,
+    proposed: undefined,
+    truncatedUpTo: 0,
     progress,
     earlier: progress,
     absent: new Set(),
@@ -35,10 +36,14 @@ function viewOf(
 }
 
 describe("a replica that has missed several rosters", () => {
-  const certifiedBy = (replicas: ReadonlyArray<ReplicaId>, since: number): ReadonlyArray<number> => {
+  const certifiedBy = (
+    replicas: ReadonlyArray<ReplicaId>,
+    since: number,
+    epoch = 3,
+  ): ReadonlyArray<number> => {
     const quorum = { votes: 2, holders: 2 }
     const scanner = new CheckpointCertificateScanner({ from: 10, roster: initialRoster([a, b, d]), quorum })
-    const checkpoint = { epoch: Epoch(3), seq: 10, chain: digest("c"), state: digest("s"), durable: true }
+    const checkpoint = { epoch: Epoch(epoch), seq: 10, chain: digest("c"), state: digest("s"), durable: true }
     const entryOf = (replica: ReplicaId, i: number): Entry => ({
       seq: 11 + i,
       timeNs: 0n,
@@ -52,6 +57,10 @@ describe("a replica that has missed several rosters", () => {
 
   it("finds a checkpoint that the current voters have certified under one of them", () => {
     expect(certifiedBy([a, b], 20)).toEqual([10])
+  })
+
+  it("finds a checkpoint from before the repetition of the current roster's truncated entry", () => {
+    expect([certifiedBy([a, b, d], 13, 5), certifiedBy([a, d, d], 13, 5)]).toEqual([[10], []])
   })
 
   it("counts neither a former voter, nor an earlier epoch after the current one has begun", () => {
@@ -115,7 +124,7 @@ describe("a proposed roster whose entry may be truncated", () => {
       ([own, applied], i) =>
         ["abc".charAt(i), { epoch: own.epoch, roster: own, applied, durable: 0 }] as const,
     )
-    return nextMoveStep([a, b, c], viewOf(answers, { roster: known, unread: 20 }))
+    return nextMoveStep([a, b, c], viewOf(answers, { roster: known, proposed: later, truncatedUpTo: 20 }))
   }
 
   it("is adopted if f+1 voters have it", () => {
@@ -124,8 +133,11 @@ describe("a proposed roster whose entry may be truncated", () => {
 
   it("is dropped only if f+1 voters have read the truncated entries without it", () => {
     expect(stepWith([later, 20], [known, 20], [known, 20])._tag).toBe("Done")
-    expect(stepWith([later, 20], [known, 20], [known, 19])._tag).toBe("Wait")
-    expect(stepWith()._tag).toBe("Wait")
+  })
+
+  it("is appended again otherwise", () => {
+    for (const step of [stepWith([later, 20], [known, 20], [known, 19]), stepWith()])
+      expect(step).toEqual({ _tag: "Reconfigure", roster: later })
   })
 })
 

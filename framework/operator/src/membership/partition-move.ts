@@ -55,7 +55,7 @@ export interface MoveOptions {
   readonly onWait?: (obstacle: string) => void
 }
 
-type SettledRoster = Pick<MoveView, "roster" | "since" | "unread">
+type SettledRoster = Pick<MoveView, "roster" | "since" | "proposed" | "truncatedUpTo">
 
 const POLL_MS = 50
 const ANSWER_TIMEOUT_MS = 1000
@@ -181,8 +181,8 @@ class PartitionMove {
       throw new LogUnavailable(connection.nats.getServer(), "no leader confirms the roster")
     if (roster.epoch > this.#epoch) this.#stepStartMs = this.#noticedMs = performance.now()
     this.#epoch = roster.epoch
-    const unread = state.proposedRoster === undefined ? 0 : state.firstSeq - 1
-    return (this.#current = { roster, since: state.rosterSince ?? state.lastSeq, unread })
+    const { rosterSince: since = state.lastSeq, proposedRoster, firstSeq } = state
+    return (this.#current = { roster, since, proposed: proposedRoster, truncatedUpTo: firstSeq - 1 })
   }
 
   #ask({ epoch, voters, standbys }: Roster): Promise<ReadonlyMap<string, MoveProgress>> {

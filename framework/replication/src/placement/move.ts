@@ -26,8 +26,10 @@ export interface MoveView {
   readonly roster: Roster
   /** A log position at which `roster` is in effect. */
   readonly since: number
-  /** If the metadata also has a proposed roster, the number of truncated entries. Its entry may be one of them. */
-  readonly unread: number
+  /** The next roster, if the metadata proposes one. Its entry may be among the truncated ones. */
+  readonly proposed: Roster | undefined
+  /** The position of the last truncated entry, or 0. */
+  readonly truncatedUpTo: number
   readonly progress: ReadonlyMap<string, MoveProgress>
   /** The answers of a moment before. A replica keeps up if it has reached the position that a quorum had then. */
   readonly earlier: ReadonlyMap<string, MoveProgress>
@@ -109,7 +111,7 @@ export function hostingOf(replica: ReplicaId, roster: Roster, recordedEpoch: num
 
 /** Only the replicas know whether the log has taken a proposed roster before it was truncated. */
 function nextRosterCheck(view: MoveView): MoveStep | undefined {
-  const { roster, progress, unread } = view
+  const { roster, progress, proposed, truncatedUpTo } = view
   const reported = roster.voters.flatMap((voter) => progress.get(voter)?.roster ?? [])
   const isProven = (one: Roster): boolean =>
     reported.filter((other) => other.epoch === one.epoch && isSameMembership(one, other)).length >=
@@ -121,8 +123,9 @@ function nextRosterCheck(view: MoveView): MoveStep | undefined {
     const own = progress.get(voter)
     return own?.roster?.epoch === roster.epoch ? own.applied : 0
   })
-  return unchangedUpTo < unread
-    ? wait("too few voters confirm the roster after an interrupted move")
+  // Appending it again settles the question, and is as safe as a first append that arrives late.
+  return proposed !== undefined && unchangedUpTo < truncatedUpTo
+    ? { _tag: "Reconfigure", roster: proposed }
     : undefined
 }
 

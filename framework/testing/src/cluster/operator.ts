@@ -163,8 +163,7 @@ export class SimulatedOperator {
 
   /** Whether the log has a later roster than its metadata, in an entry that is not truncated. */
   get canReadLaterRoster(): boolean {
-    const isLater = this.#readLog().epoch > this.copy.epoch
-    return isLater && (this.#since ?? 0) >= this.#options.log.state("", false).firstSeq
+    return this.#readLog().epoch > this.copy.epoch && !this.#isTruncated
   }
 
   /** Copies the log's roster to its metadata. */
@@ -176,6 +175,10 @@ export class SimulatedOperator {
   adopt(roster: Roster): void {
     invariant(isSameMembership(roster, this.#readLog()), "the operator adopts only the log's roster")
     this.#writeCopy(this.#current, undefined)
+  }
+
+  get #isTruncated(): boolean {
+    return (this.#since ?? 0) < this.#options.log.state("", false).firstSeq
   }
 
   #writeCopy(roster: Roster, since: number | undefined): void {
@@ -248,6 +251,9 @@ export class SimulatedOperator {
       const entry = entries[this.#entriesRead]
       const next = entry && rosterIn(entry.payload)
       if (entry === undefined || next === undefined) continue
+      // The operator takes the repetition of a truncated entry for the original.
+      const isRepeated = next.epoch === this.#current.epoch && next.epoch === this.announced?.epoch
+      if (isRepeated && entry.source === OPERATOR_SOURCE && this.#isTruncated) this.#since = entry.seq
       const stated = { source: entry.source, current: this.#current, quorum: mode.quorum }
       if (rosterRejectionReason(next, stated) !== undefined) continue
       this.#current = next

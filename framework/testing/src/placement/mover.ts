@@ -140,13 +140,16 @@ export class SimulatedMover {
       mode,
       roster: operator.copy,
       since: operator.copySince ?? run.lastSeq,
-      unread: operator.announced === undefined ? 0 : log.state("", false).firstSeq - 1,
+      proposed: operator.announced,
+      truncatedUpTo: log.state("", false).firstSeq - 1,
       absent: new Set(this.#hosts.filter(({ replica }) => !replica.isUp).map(({ name }) => name)),
       lost,
       delay: isSlow ? "long" : isOverdue ? "overdue" : "short",
     })
     this.waits = "why" in step ? step.why : "the next step has begun"
-    if (step._tag === "Reconfigure" || step._tag === "Done")
+    if (step._tag === "Reconfigure" && step.roster === operator.announced)
+      this.#world.count("move: a proposed roster is appended again")
+    else if (step._tag === "Reconfigure" || step._tag === "Done")
       invariant(operator.stated === operator.copy, "the operator acts on the log's roster")
     this.#carryOut(step, run)
   }

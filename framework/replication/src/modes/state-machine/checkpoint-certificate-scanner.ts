@@ -18,6 +18,16 @@ import {
  * attestations made under a newer roster than the scanner knows.
  */
 const ROSTER_REFRESH_TICKS = 8
+const EARLY_ATTESTATIONS_MAX = 8
+
+/** The log's latest roster, which the scan has yet to reach. */
+interface NextRoster {
+  readonly roster: Roster
+  /** The position of its entry, or of a repetition if the entry was truncated. */
+  readonly since: number
+  /** Each voter's last attestations under this roster, which only a repetition can follow. */
+  readonly early: ReadonlyMap<ReplicaId, Array<Attestation>>
+}
 
 /**
  * Finds certified checkpoints by scanning the log without executing it. Each replica appends an attestation
@@ -32,8 +42,7 @@ export class CheckpointCertificateScanner {
   /** Counts a checkpoint as durable once it has enough shards to be read. Undefined for whole copies. */
   readonly #readable: CheckpointAttestationTally | undefined
   #roster: Roster
-  /** The log's latest roster, which the scan has yet to reach, and the position at which it takes effect. */
-  #next: { readonly roster: Roster; readonly since: number } | undefined
+  #next: NextRoster | undefined
   /** The holders of the checkpoint at `seq`, which was the latest certified one when the roster last changed. */
   #former: { readonly voters: ReadonlyArray<ReplicaId>; readonly seq: number } = { voters: [], seq: 0 }
   /** Whether the known roster is outdated, because the log contains an attestation from a later epoch. */
@@ -111,7 +120,7 @@ export class CheckpointCertificateScanner {
       this.#adopt({ ...roster, epoch: Epoch(roster.epoch - 1) })
       this.#countsEarlierEpochs = true
     }
-    this.#next = { roster, since }
+    this.#next = { roster, since, early: new Map(roster.voters.map((voter) => [voter, []])) }
   }
 
   /**
@@ -126,14 +135,22 @@ export class CheckpointCertificateScanner {
   /** Scans entries for attestations and roster changes. Executes nothing. */
   read(entries: ReadonlyArray<Entry>): void {
     for (const entry of entries) {
-      if (this.#next !== undefined && entry.seq >= this.#next.since) this.#adopt(this.#next.roster)
+      if (this.#next !== undefined && entry.seq >= this.#next.since) this.#reach(this.#next)
       const envelope = CORE_ENTRIES.read(entry)
       if (envelope?._tag === "Reconfiguration") this.#follow(envelope.roster, entry.source)
       else if (envelope?._tag === "Attestation") this.#handleAttestation(envelope)
     }
   }
 
+  #reach({ roster, early }: NextRoster): void {
+    this.#adopt(roster)
+    for (const attestation of [...early.values()].flat()) this.#handleAttestation(attestation)
+  }
+
   #handleAttestation(attestation: Attestation): void {
+    const early =
+      attestation.epoch === this.#next?.roster.epoch ? this.#next.early.get(attestation.replica) : undefined
+    if (early !== undefined && early.push(attestation) > EARLY_ATTESTATIONS_MAX) early.shift()
     if (attestation.epoch > this.#roster.epoch) this.#isOutdated = true
     const isCounted = this.#countsEarlierEpochs && attestation.epoch < this.#roster.epoch
     if (attestation.epoch !== this.#roster.epoch && !isCounted) return
