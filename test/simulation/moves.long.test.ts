@@ -39,13 +39,9 @@ it.each([6188, 9198])(
   },
 )
 
-it(
-  "ends a move whose roster is truncated, while a liar denies it and another voter lags",
-  { timeout: 120_000 },
-  () => {
-    const slice = { from: 2126, count: 1, limits: { mode: "moves" } }
-    const done = runJob(slice)
-    expect(replays(done, slice)).toEqual([])
-    expect(done.totals.faults).toHaveProperty(["move: a proposed roster is appended again"])
-  },
-)
+it("ends a move whose truncated roster too few voters can confirm", { timeout: 120_000 }, () => {
+  const slice = { from: 287, count: 1, limits: { mode: "moves" } }
+  const done = runJob(slice)
+  expect(replays(done, slice)).toEqual([])
+  expect(done.totals.faults).toHaveProperty(["move: a proposed roster is appended again"])
+})

@@ -20,15 +20,6 @@ import {
 const ROSTER_REFRESH_TICKS = 8
 const EARLY_ATTESTATIONS_MAX = 8
 
-/** The log's latest roster, which the scan has yet to reach. */
-interface NextRoster {
-  readonly roster: Roster
-  /** The position of its entry, or of a repetition if the entry was truncated. */
-  readonly since: number
-  /** Each voter's last attestations under this roster, which only a repetition can follow. */
-  readonly early: ReadonlyMap<ReplicaId, Array<Attestation>>
-}
-
 /**
  * Finds certified checkpoints by scanning the log without executing it. Each replica appends an attestation
  * with the digest of its checkpoint. A checkpoint is certified once f+1 replicas have attested the same
@@ -42,12 +33,15 @@ export class CheckpointCertificateScanner {
   /** Counts a checkpoint as durable once it has enough shards to be read. Undefined for whole copies. */
   readonly #readable: CheckpointAttestationTally | undefined
   #roster: Roster
-  #next: NextRoster | undefined
+  /** The log's latest roster, which the scan has yet to reach, and the position at which it takes effect. */
+  #next: { readonly roster: Roster; readonly since: number } | undefined
   /** The holders of the checkpoint at `seq`, which was the latest certified one when the roster last changed. */
   #former: { readonly voters: ReadonlyArray<ReplicaId>; readonly seq: number } = { voters: [], seq: 0 }
   /** Whether the known roster is outdated, because the log contains an attestation from a later epoch. */
   #isOutdated = false
   #outdatedTicks = 0
+  /** Each replica's last such attestations. They count if the operator repeats their roster's truncated entry. */
+  #early = new Map<ReplicaId, ReadonlyArray<Attestation>>()
   /** Whether `#roster` stands in for the unknown rosters before `#next`. One of any f+1 of its voters is correct. */
   #countsEarlierEpochs = false
 
@@ -120,7 +114,7 @@ export class CheckpointCertificateScanner {
       this.#adopt({ ...roster, epoch: Epoch(roster.epoch - 1) })
       this.#countsEarlierEpochs = true
     }
-    this.#next = { roster, since, early: new Map(roster.voters.map((voter) => [voter, []])) }
+    this.#next = { roster, since }
   }
 
   /**
@@ -135,23 +129,19 @@ export class CheckpointCertificateScanner {
   /** Scans entries for attestations and roster changes. Executes nothing. */
   read(entries: ReadonlyArray<Entry>): void {
     for (const entry of entries) {
-      if (this.#next !== undefined && entry.seq >= this.#next.since) this.#reach(this.#next)
+      if (this.#next !== undefined && entry.seq >= this.#next.since) this.#adopt(this.#next.roster)
       const envelope = CORE_ENTRIES.read(entry)
       if (envelope?._tag === "Reconfiguration") this.#follow(envelope.roster, entry.source)
       else if (envelope?._tag === "Attestation") this.#handleAttestation(envelope)
     }
   }
 
-  #reach({ roster, early }: NextRoster): void {
-    this.#adopt(roster)
-    for (const attestation of [...early.values()].flat()) this.#handleAttestation(attestation)
-  }
-
   #handleAttestation(attestation: Attestation): void {
-    const early =
-      attestation.epoch === this.#next?.roster.epoch ? this.#next.early.get(attestation.replica) : undefined
-    if (early !== undefined && early.push(attestation) > EARLY_ATTESTATIONS_MAX) early.shift()
-    if (attestation.epoch > this.#roster.epoch) this.#isOutdated = true
+    if (attestation.epoch > this.#roster.epoch) {
+      this.#isOutdated = true
+      const earlier = this.#early.get(attestation.replica) ?? []
+      this.#early.set(attestation.replica, [...earlier, attestation].slice(-EARLY_ATTESTATIONS_MAX))
+    }
     const isCounted = this.#countsEarlierEpochs && attestation.epoch < this.#roster.epoch
     if (attestation.epoch !== this.#roster.epoch && !isCounted) return
     this.#stability.add(attestation)
@@ -171,5 +161,8 @@ export class CheckpointCertificateScanner {
     this.#isOutdated = this.#countsEarlierEpochs = false
     this.#stability.adopt(roster.voters)
     this.#readable?.adopt(roster.voters)
+    const early = [...this.#early.values()].flat()
+    this.#early = new Map()
+    for (const attestation of early) this.#handleAttestation(attestation)
   }
 }
