@@ -42,7 +42,7 @@ export const PLACEMENT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "provenPositionOf(view, (voter) => progress.get(voter)?.durable)",
     replace: "Math.max(...roster.voters.map((voter) => progress.get(voter)?.durable ?? 0))",
     mode: "moves",
-    seed: 0,
+    seed: 7,
     seedsMax: 500,
   },
   {
@@ -52,7 +52,7 @@ export const PLACEMENT_MUTANTS: ReadonlyArray<Mutant> = [
     find: ".length < this.#zoneShare",
     replace: ".length <= this.#zoneShare",
     mode: "moves",
-    seed: 91,
+    seed: 425,
     seedsMax: 500,
   },
   {
