@@ -45,3 +45,8 @@ it("ends a move whose truncated roster too few voters can confirm", { timeout: 1
   expect(replays(done, slice)).toEqual([])
   expect(done.totals.faults).toHaveProperty(["move: a proposed roster is appended again"])
 })
+
+it("starts a new build again if the only holder of its checkpoints dies", { timeout: 120_000 }, () => {
+  const slice = { from: 9107, count: 1, limits: { mode: "moves" } }
+  expect(replays(runJob(slice), slice)).toEqual([])
+})

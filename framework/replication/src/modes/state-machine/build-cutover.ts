@@ -67,6 +67,10 @@ export class BuildCutover {
    */
   #takesOverAt: number | undefined
   #isFollowing = false
+  /** The checkpoint from which the active build took over, if this replica has read that entry. */
+  #origin: StableCheckpoint | undefined
+  /** The position of the checkpoint that this replica has last failed to fetch. */
+  #missedSeq: number | undefined
   /** Whether this replica started from a checkpoint that records an active build. */
   #isRestored = false
   /** Whether this replica has taken a checkpoint before the log named a build, and so perhaps with the wrong one. */
@@ -189,6 +193,7 @@ export class BuildCutover {
   ): BuildActivation | undefined {
     const wasProvisional = this.#stated.isProvisional
     const change = this.#stated.read(entry.seq, entry.timeNs, envelope)
+    if (change !== undefined) this.#origin = this.#stated.certified
     // A caller learns its session only from a quorum. An earlier session may be from the log of a backup.
     if (envelope?._tag === "Batch" && envelope.session > this.#startSeq) this.#isServedWithoutBuild = true
     if (this.#takesOverAt !== undefined) {
@@ -275,7 +280,10 @@ export class BuildCutover {
    * replica whose own checkpoint holds results of the wrong build, which a rollback must not start from.
    */
   dueAs(role: ReplicaRole): DueCheckpoint | undefined {
-    const { certified, statement } = this.#stated
+    const { certified: latest, statement } = this.#stated
+    // With a quorum of one, the latest checkpoint can die with its only holder. The log still leads there.
+    const isMissed = this.#isOwnBuildActive && latest?.seq === this.#missedSeq
+    const certified = isMissed && this.#origin?.seq === statement?.since ? this.#origin : latest
     if (!this.#isFollowing || certified === undefined || statement === undefined) return undefined
     // A checkpoint at or after the activation was already taken by the active build.
     const takesOverAt = certified.seq < statement.at ? statement.at : undefined
@@ -283,6 +291,11 @@ export class BuildCutover {
     const isNew = (role !== "voter" || this.#hasEarlyCheckpoint) && this.#participates && !this.#isRestored
     const maySucceed = this.#own !== undefined && canSucceed(this.#own, statement.build)
     return isNew && maySucceed && takesOverAt === undefined ? { certified, takesOverAt } : undefined
+  }
+
+  /** Handles a due checkpoint that no peer has served. */
+  missed({ certified }: DueCheckpoint): void {
+    this.#missedSeq = certified.seq
   }
 
   /**

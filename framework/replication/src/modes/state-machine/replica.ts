@@ -485,7 +485,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     } else if (input._tag === "Tick") {
       outputs.push(...transfer.tick())
       if (transfer.needsRoster()) outputs.push({ _tag: "Reattach" })
-      if (transfer.isOutdated) return this.#resumeFollowing(outputs)
+      if (transfer.outdated !== undefined) return this.#resumeFollowing(transfer.outdated, outputs)
     } else if (input._tag === "Attached") this.#attach(input, outputs)
     const checkpoint = transfer.complete
     if (checkpoint === undefined || this.#hasEnded) return
@@ -495,7 +495,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /** Abandons a transfer that no peer serves, and reads on: the log may name a later checkpoint to fetch. */
-  #resumeFollowing(outputs: Array<ReplicaOutput>): void {
+  #resumeFollowing(missed: DueCheckpoint, outputs: Array<ReplicaOutput>): void {
+    this.#cutover.missed(missed)
     this.#enter({ _tag: "Following" })
     this.#replayUntil = undefined
     outputs.push({ _tag: "Reattach" })

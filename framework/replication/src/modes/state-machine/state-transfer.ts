@@ -116,14 +116,16 @@ export class StateTransfer {
   }
 
   /**
-   * Whether the replica should abandon the transfer of a specific checkpoint, because no peer has offered it
-   * for too long, or because the peers have replaced it with a later one.
+   * The specific checkpoint whose transfer the replica should abandon, because no peer has offered it for too
+   * long, or because the peers have replaced it with a later one.
    */
-  get isOutdated(): boolean {
-    if (this.#due === undefined) return false
+  get outdated(): DueCheckpoint | undefined {
+    if (this.#due === undefined) return undefined
     const { seq } = this.#due.certified
     const isReplaced = this.#isMissed && this.#certificates.all.some((later) => later.seq > seq)
     return this.#stalledTicks >= STALLED_TICKS || (isReplaced && this.#source === undefined)
+      ? this.#due
+      : undefined
   }
 
   /** A message for operators if the transfer has stalled; undefined otherwise. */
