@@ -19,7 +19,7 @@ it.each([
     covered: [
       ...IN_BOTH_MODES,
       "move: with a liar and a new build",
-      "move: only the replicas know the roster",
+      "move: a proposed roster is appended again",
     ],
   },
   { mode: "primary-backup-moves", covered: [...IN_BOTH_MODES, "unclean election"] },
