@@ -129,7 +129,8 @@ export class MovesRun extends PrimaryBackupRun implements PoolHooks {
     return (
       scenario.setting.replication === "asynchronous" &&
       others.some(
-        ({ index, progress }) => this.faultBudget.hasDisk(index) && (progress?.applied ?? 0) + 1 >= firstSeq,
+        ({ index, progress }) =>
+          this.faultBudget.hasDisk(index) && Math.max(1, progress?.applied ?? 0) >= firstSeq,
       )
     )
   }
