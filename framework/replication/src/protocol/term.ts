@@ -126,7 +126,7 @@ export interface TermStatus extends TermReport {
   readonly offer?: SuccessionOffer | undefined
 }
 
-/** What a backup would keep and lose as the winner of an unclean election. */
+/** The records that a backup would keep and lose as the winner of an unclean election. */
 export interface SuccessionOffer {
   readonly candidate: { readonly replica: ReplicaId; readonly incarnation: string }
   /** The term that the backup would lead. */
