@@ -20,6 +20,7 @@ let manifest: string
 const failures: Array<string> = []
 
 const desk = (script: string) => lab.run(folder, script)
+const onAllHosts = (script: string) => script.replace("c.example", `$& ${ADDED}`)
 const INSTALL = blocksOf("deploy", "Install").join("\n")
 const DRAIN = blocksOf("deploy", "Drain hosts or workers")
 
@@ -57,9 +58,24 @@ describe("two placed groups with workers under systemd", () => {
     grown.replicas.push({ name: "r3", host: ADDED, workers: 2 })
     grown.log.servers.push({ name: "n3", host: ADDED })
     bank.write("lockstep.yaml", stringify(grown))
-    const output = await desk(INSTALL.replace("c.example", `$& ${ADDED}`))
+    const output = await desk(onAllHosts(INSTALL))
     expect(output).toMatch(/partition .*r3-1/)
     expect(output).toMatch(/move a copy of .* to n3/)
+    await annotate(await checkHealth())
+  })
+
+  // With three voters, calls wait for a restart, and whether they fail depends on the machine's speed.
+  it("upgrade every worker, with a fourth voter", async ({ annotate }) => {
+    bank.write("lockstep.yaml", bank.read("lockstep.yaml").replace("voters: 3", "voters: 4"))
+    await desk("npx lockstep apply")
+    bank.writeCode({ note: "second" })
+    await desk(onAllHosts(blocksOf("deploy", "Install").slice(0, -1).join("\n")))
+    const output = await desk(
+      "npx lockstep upgrade --restart 'ssh {host} lockstep-bank-activate {replica} {release}'",
+    )
+    expect(output.match(/replica-\S+ on \S+ runs/g)).toHaveLength(8)
+    expect(output).not.toContain("will wait")
+    expect(await load.notes()).toEqual(["second"])
     await annotate(await checkHealth())
   })
 
@@ -71,17 +87,6 @@ describe("two placed groups with workers under systemd", () => {
     await lab.hosts[1]?.powerOff()
     await load.progress()
     await lab.hosts[1]?.boot()
-    await annotate(await checkHealth())
-  })
-
-  it("upgrade every worker", async ({ annotate }) => {
-    bank.writeCode({ note: "second" })
-    await desk(blocksOf("deploy", "Install").slice(0, -1).join("\n"))
-    const output = await desk(
-      "npx lockstep upgrade --restart 'ssh {host} lockstep-bank-activate {replica} {release}'",
-    )
-    expect(output.match(/replica-\S+ on \S+ runs/g)).toHaveLength(6)
-    expect(await load.notes()).toEqual(["second"])
     await annotate(await checkHealth())
   })
 
