@@ -40,7 +40,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     file: BACKUP,
     find: "if (ship.term !== term || !isPrimary) return undefined",
     replace: "if (ship.term > term) return undefined",
-    seed: 11,
+    seed: 40,
     seedsMax: 300,
     mode: "primary-backup",
   },
