@@ -57,6 +57,10 @@ export class ActorDirectory {
     return this.#tombstones.expired(nowMs).flatMap((id) => parseActorRowId(id) ?? [])
   }
 
+  allTombstones(): ReadonlyArray<{ readonly type: string; readonly key: string }> {
+    return [...this.#tombstones.ids()].flatMap((id) => parseActorRowId(id) ?? [])
+  }
+
   keysOf(type: string): BucketKeys {
     const residents = this.#residents.get(type)
     return this.#keys.keysOf(type, (id, key) => {

@@ -56,6 +56,8 @@ import { WorkingSet } from "./working-set.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
+type ActorName = Pick<ActorRow, "type" | "key">
+
 /** A method together with the in-memory actors of its type. Looked up once per batch. */
 export interface ResolvedMethod extends CalledMethod {
   readonly residents: Map<string, ResidentActor>
@@ -80,6 +82,8 @@ interface ActorEvictionOptions {
  * The actors of one partition at one replica. Creates actors on first use and executes one command at a time.
  */
 export class ActorTable {
+  /** While this is set, no tombstone expires. */
+  keepsTombstones = false
   readonly #definitions: ReadonlyMap<string, ActorDefinition>
   readonly #residents = new Map<string, Map<string, ResidentActor>>()
   readonly #directory = new ActorDirectory(this.#residents)
@@ -192,6 +196,13 @@ export class ActorTable {
     else if (type !== OUTBOX_CLASS.type) this.#size++
   }
 
+  /** Counts actors of the checkpoint that are not passed to `restore`. This build must have read or written their rows. */
+  restoreStored(type: string, count: number): void {
+    invariant(this.#passivation !== undefined, "an actor that is not restored can be read from disk")
+    if (!this.#residents.has(type)) this.#addRemovedClass(type)
+    this.#size += count
+  }
+
   #addRemovedClass(type: string): Map<string, ResidentActor> {
     const residents = new Map<string, ResidentActor>()
     this.#residents.set(type, residents)
@@ -201,8 +212,38 @@ export class ActorTable {
 
   /** Removes the tombstones that have expired by log time `nowMs`. Call this before a checkpoint begins. */
   removeExpiredTombstones(nowMs: number): void {
+    if (this.keepsTombstones) return
     for (const { type, key } of this.#directory.expiredTombstones(nowMs))
       this.#setRemains(type, key, DELETED_ROW)
+  }
+
+  /** Returns a function that deletes one bucket's actors that pass the test, without tombstones. It returns their number. */
+  prunerOf(isGone: (actor: ActorName) => boolean): (bucket: number) => number {
+    const types = [...this.#residents.keys()].filter((type) => type !== OUTBOX_CLASS.type)
+    const finders = types.map((type) => ({ type, keysIn: this.#directory.keysOf(type) }))
+    return (bucket) => {
+      const gone = finders.flatMap(({ type, keysIn }) =>
+        Array.from(new Set(keysIn(bucket)), (key) => ({ type, key })).filter(isGone),
+      )
+      this.#size -= gone.length
+      return this.#erase(gone)
+    }
+  }
+
+  /** Deletes the tombstones that pass the test, and returns their number. */
+  pruneTombstones(isGone: (actor: ActorName) => boolean): number {
+    return this.#erase(this.#directory.allTombstones().filter(isGone))
+  }
+
+  #erase(actors: ReadonlyArray<ActorName>): number {
+    for (const { type, key } of actors) this.#setRemains(type, key, DELETED_ROW)
+    return actors.length
+  }
+
+  /** Whether the actor exists, and is in memory. */
+  isResident({ residents }: ResolvedMethod, key: string): boolean {
+    const resident = residents.get(key)
+    return resident !== undefined && remainsOf(resident) === undefined
   }
 
   /**

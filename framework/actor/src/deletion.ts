@@ -58,6 +58,10 @@ export class TombstoneIndex {
     return this.#expiries.has(id)
   }
 
+  ids(): Iterable<string> {
+    return this.#expiries.keys()
+  }
+
   /** Records the new value of a row, whether or not it is a tombstone. */
   update(id: string, row: Uint8Array | undefined): void {
     if (row === undefined || !isTombstone(row)) {

@@ -196,6 +196,11 @@ export function hasOperatorCalls(semantics: number): boolean {
   return semantics >= 4
 }
 
+/** Whether an operator can split a state machine's partitions. */
+export function splitsUnder(semantics: number): boolean {
+  return semantics >= 4
+}
+
 /** Whether voters can agree to skip a stuck call. Earlier rules may have replicas that cannot read their entries. */
 export function votesOnStuckCalls(semantics: number): boolean {
   return semantics > 3

@@ -36,6 +36,7 @@ export {
   tracesCausesUnder,
   checkpointsEarlyUnder,
   CURRENT_RULES,
+  splitsUnder,
   votesOnStuckCalls,
   type WorkflowRules,
   workflowRulesOf,

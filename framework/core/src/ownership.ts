@@ -5,24 +5,38 @@ import { type Partitioning, partitionOf, PARTITIONS_MAX } from "./partition.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
+interface OwnershipOptions extends Partitioning {
+  /** Whether the partition has divided, or has come from a division. Default: false. */
+  readonly hasSplit?: boolean
+  /** Whether it still has rows of the actors that it has given to its children. Default: false. */
+  readonly storesForeignActors?: boolean
+}
+
 /** Tells one partition's own actors from those that a caller has sent to the wrong partition. */
 export class Ownership {
-  readonly #partition: Partition
-  readonly #partitioning: Partitioning
+  readonly partition: Partition
+  readonly partitioning: Partitioning
+  readonly hasSplit: boolean
+  /** If false, an actor that exists in the partition is its own, and needs no check. */
+  readonly storesForeignActors: boolean
 
   /** Returns undefined if callers of every version find the right partition, so that nothing needs a check. */
-  static of(partition: Partition, { partitions = 1, tags }: Partial<Partitioning>): Ownership | undefined {
-    return tags === true && partitions > 1 ? new Ownership(partition, { partitions, tags }) : undefined
+  static of(partition: Partition, options: Partial<OwnershipOptions>): Ownership | undefined {
+    const { partitions = 1, tags, hasSplit } = options
+    const isChecked = hasSplit === true || (tags === true && partitions > 1)
+    return isChecked ? new Ownership(partition, { ...options, partitions }) : undefined
   }
 
-  private constructor(partition: Partition, partitioning: Partitioning) {
-    this.#partition = partition
-    this.#partitioning = partitioning
+  private constructor(partition: Partition, options: OwnershipOptions) {
+    this.partition = partition
+    this.partitioning = { partitions: options.partitions, tags: options.tags }
+    this.hasSplit = options.hasSplit === true
+    this.storesForeignActors = options.storesForeignActors === true
   }
 
-  /** Costs one hash. An actor that the partition stores is never foreign. */
+  /** Costs one hash. */
   isForeign(actor: { readonly type: string; readonly key: string }): boolean {
-    return partitionOf(actor, this.#partitioning) !== this.#partition
+    return partitionOf(actor, this.partitioning) !== this.partition
   }
 
   /**
@@ -30,12 +44,14 @@ export class Ownership {
    * `InvalidArgument`, which also tells it that nothing was executed.
    */
   refusalFor(client: string): readonly [reason: RefusalReason, detail: string] {
-    const { partitions, tags } = this.#partitioning
+    const { partitions, tags } = this.partitioning
     return clientReads(client, "Moved")
       ? ["Moved", `${partitions}${tags === true ? " tags" : ""}`]
       : [
           "InvalidArgument",
-          "the actor is in a partition that this version of Lockstep cannot find; upgrade the caller to 0.2.0 or later",
+          tags === true
+            ? "the actor is in a partition that this version of Lockstep cannot find; upgrade the caller to 0.2.0 or later"
+            : "the group has got more partitions since this caller connected; restart the caller, or upgrade it to Lockstep 0.2.0 or later",
         ]
   }
 }

@@ -185,6 +185,7 @@ export {
   type ReplicaRole,
   type ReplicaStatus,
   type ReplicationLag,
+  type SplitView,
 } from "./protocol/status.ts"
 export type {
   InSyncRemovalReason,
@@ -242,3 +243,25 @@ export {
   zoneShareOf,
 } from "./placement/planner.ts"
 export { planPrimaries } from "./placement/primaries.ts"
+export {
+  agreedFactsOf,
+  type SplitAction,
+  type SplitFacts,
+  SplitOperator,
+  type SplitPartitionView,
+  type SplitProgress,
+  splitProgressOf,
+  type SplitStage,
+  type SplitStep,
+  type SplitWorld,
+} from "./placement/split.ts"
+export { encodeSplitCommand, type SplitAttempt, type SplitCommand } from "./split/entry.ts"
+export {
+  childrenOf,
+  decodeSplitState,
+  firstPositionOf,
+  SPLIT_ROW_ID,
+  type SplitState,
+} from "./split/state.ts"
+export { Divider, type DividerOutput } from "./storage/divider.ts"
+export type { Share } from "./storage/division.ts"

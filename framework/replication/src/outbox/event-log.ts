@@ -19,6 +19,13 @@ interface EventChannel {
   readonly bytes: number
 }
 
+/** The batches of one class after `trimmed`, up to `last`. */
+interface BatchRange {
+  readonly type: string
+  readonly trimmed: number
+  readonly last: number
+}
+
 type Retention = Pick<MessagingLimits, "eventRetentionMs" | "eventBytes">
 
 /** The approximate memory that a batch needs besides its bytes. */
@@ -32,6 +39,8 @@ const TRIM_STEP = 1 / 64
 
 /** The events of a partition: one channel per class, trimmed by retention only. */
 export class EventLog {
+  /** The batches that stay stored when they are trimmed, because the partition's children may still need them. */
+  pinned: ReadonlyArray<BatchRange> = []
   readonly #logId: string
   readonly #channels: RowTable<string, EventChannel>
   readonly #batches: RowTable<string, MessageBatch>
@@ -80,6 +89,13 @@ export class EventLog {
     return dueMs <= Number.MAX_SAFE_INTEGER ? dueMs : undefined
   }
 
+  /** Deletes the pinned batches that have been trimmed. */
+  deleteTrimmedPins(): void {
+    for (const { type, trimmed, last } of this.pinned)
+      for (let number = Math.min(last, this.channelOf(type).trimmed.number); number > trimmed; number--)
+        this.#batches.delete(batchKeyOf(type, number))
+  }
+
   push(event: EmittedEvent): void {
     const unsealed = this.#unsealed.get(event.type)
     if (unsealed === undefined) this.#unsealed.set(event.type, [event])
@@ -116,11 +132,12 @@ export class EventLog {
 
   #trim(channel: EventChannel, bounds: { readonly expiredMs: number; readonly bytesMax: number }): void {
     const { type, last } = channel
+    const lastPinned = this.pinned.find((range) => range.type === type)?.last ?? 0
     let { trimmed, bytes: size } = channel
     while (trimmed.number < last.number) {
       const batch = this.batch(type, trimmed.number + 1)
       if (size <= bounds.bytesMax && millisecondsOf(batch) > bounds.expiredMs) break
-      this.#batches.delete(batchKeyOf(type, batch.number))
+      if (batch.number > lastPinned) this.#batches.delete(batchKeyOf(type, batch.number))
       size -= sizeOf(batch)
       trimmed = positionOf(batch)
     }
@@ -131,6 +148,16 @@ export class EventLog {
     if (trimmed.number === last.number) return Number.POSITIVE_INFINITY
     return millisecondsOf(this.batch(type, trimmed.number + 1))
   }
+}
+
+/** Whether the key of an outbox row is that of a batch of events. */
+export function isEventBatchKey(rowKey: string): boolean {
+  return rowKey.startsWith("v")
+}
+
+export function parseEventBatchKey(rowKey: string): { readonly type: string; readonly number: number } {
+  const end = rowKey.lastIndexOf(":")
+  return { type: rowKey.slice(1, end), number: Number(rowKey.slice(end + 1)) }
 }
 
 function batchKeyOf(type: string, number: number): string {

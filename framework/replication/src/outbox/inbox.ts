@@ -44,9 +44,9 @@ export function senderStepOf({ senderGroup: group, message }: Delivery): StepAdd
   return step === undefined || kind === "reply" ? undefined : { group, type, key, ...step }
 }
 
-/** Returns a delivery that retains no other memory. Arguments may be a view of a log entry, or of a shared buffer. */
-export function withOwnArguments(delivery: Delivery): Delivery {
-  return { ...delivery, message: { ...delivery.message, args: new Uint8Array(delivery.message.args) } }
+/** Returns a row that retains no other memory. Arguments may be a view of a log entry, or of a shared buffer. */
+export function withOwnArguments<Row extends Pick<Delivery, "message">>(row: Row): Row {
+  return { ...row, message: { ...row.message, args: new Uint8Array(row.message.args) } }
 }
 
 export const deliveryCodec: Codec<Delivery> = struct({

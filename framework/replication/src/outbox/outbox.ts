@@ -32,6 +32,7 @@ import {
   invariant,
   SEMANTICS_VERSION,
   Ownership,
+  type Partitioning,
 } from "@lockstep/core"
 import { flag, varint } from "@lockstep/core/codec"
 import type { PartitionAddress } from "./address.ts"
@@ -74,6 +75,8 @@ import type { DeliveryResult, ActionOrigin, Failure, WorkflowHooks } from "./out
 import { BacklogPolicy, type SendTerms, USUAL_TERMS } from "./backlog-policy.ts"
 import { DeadLetters, TOO_MANY_HOPS } from "./dead-letters.ts"
 import { WaitingMessages } from "./waiting-messages.ts"
+import { COPIED_TABLES, isInherited, type OutboxHandover, ownerOfValue, senderOf } from "./handover.ts"
+import { type HeldMessage, heldMessagesIn } from "./held-messages.ts"
 
 export type { DeliveryResult, ActionOrigin }
 
@@ -82,7 +85,7 @@ export type { DeliveryResult, ActionOrigin }
 export interface OutboxOptions {
   readonly group: GroupName
   readonly partition: Partition
-  /** The number of partitions in the own group. */
+  /** The number of partitions in the own group, until `followSplit()` states another. */
   readonly partitions: number
   readonly tags?: boolean | undefined
   readonly logId: string
@@ -95,6 +98,21 @@ export interface OutboxOptions {
   readonly semantics?: () => number
   /** Returns the digest of the build that executes the current or next step, if the log names one. */
   readonly activeBuild?: () => Digest | undefined
+}
+
+/** The consequences for an outbox of its partition's split state. */
+interface OutboxSplit {
+  readonly partitions: number
+  readonly ownership: Ownership | undefined
+  /** The group whose attempt to split holds the partition. */
+  readonly heldFor: GroupName | undefined
+  /** Set while the outbox keeps rows for the partition's children. */
+  readonly division:
+    | {
+        readonly handover: OutboxHandover
+        readonly goesToChild: (actor: Pick<Message, "type" | "key">) => boolean
+      }
+    | undefined
 }
 
 /** Follows `undo/<group>/` in the id of a message that found no room. Every version retries such an id to its group. */
@@ -124,11 +142,12 @@ export class TransactionalOutbox {
   /** Set in a mode that executes workflows. */
   workflows: WorkflowHooks | undefined
   readonly #options: OutboxOptions
-  readonly #ownership: Ownership | undefined
+  #split: OutboxSplit
   readonly #store = new RowStore()
   readonly #inbox: RowTable<number, Delivery>
   readonly #waiting: WaitingMessages
   readonly #deadLetters: DeadLetters
+  readonly #held: RowTable<number, HeldMessage>
   readonly #policy: BacklogPolicy
   readonly #settingsRow: RowTable<string, OutboxSettings>
   readonly #counterRow: RowTable<string, number>
@@ -145,14 +164,14 @@ export class TransactionalOutbox {
   #isInStep = false
 
   constructor(options: OutboxOptions) {
-    const { group, partition, partitions, tags, quorum, logId, definitions } = options
+    const { group, partition, partitions, logId, definitions } = options
     const [store, { backlog }] = [this.#store, this]
-    const own: Link = { group, partitions, ...(tags && { tags }), quorum, classes: [...definitions.keys()] }
     this.#options = options
-    this.#ownership = Ownership.of(partition, options)
+    const ownership = Ownership.of(partition, options)
+    this.#split = { partitions, ownership, heldFor: undefined, division: undefined }
     this.address = { group, partition }
     this.#hasWorkflows = usesWorkflows(definitions)
-    this.#routes = new Routes(own, [])
+    this.#routes = this.#newRoutes()
     this.outbound = new OutboundChannels(store, backlog, logId)
     this.inbound = new InboundChannels(store)
     this.timers = new Timers(store, backlog)
@@ -169,6 +188,7 @@ export class TransactionalOutbox {
     })
     this.#inbox = this.#waiting.rows
     this.#deadLetters = new DeadLetters(store, backlog)
+    this.#held = heldMessagesIn(store, backlog)
     this.#policy = new BacklogPolicy({
       backlog,
       timers: this.timers.sizes,
@@ -177,7 +197,7 @@ export class TransactionalOutbox {
     })
     const useSettings = (settings: OutboxSettings): void => {
       this.#settings = settings
-      this.#routes = new Routes(own, settings.links)
+      this.#routes = this.#newRoutes()
     }
     this.#settingsRow = store.named("s", settingsCodecFor(logId), {
       added: useSettings,
@@ -240,6 +260,18 @@ export class TransactionalOutbox {
     return this.#deadLetters.rows.values()
   }
 
+  /** The messages that wait for the end of a split, in order. */
+  held(): Iterable<HeldMessage> {
+    return this.#held.values()
+  }
+
+  /** Whether the receivers have acknowledged every batch of the channels that a split holds. */
+  get isDrained(): boolean {
+    return [...this.outbound.all()].every(
+      ({ to, trimmed, last }) => trimmed.number === last.number || !this.#holdsMessagesTo(to.group),
+    )
+  }
+
   /** Whether all timers, deliveries and runs wait. A full backlog does that up to version 3 of the execution rules. */
   get isStopped(): boolean {
     return this.backlog.encoded.bytes >= this.#settings.limits.partitionBacklogBytes && !this.#drains
@@ -269,7 +301,7 @@ export class TransactionalOutbox {
   /** The time from which a step would have work to do. 0 if messages wait, and undefined if nothing does. */
   get dueMs(): number | undefined {
     if (this.isStopped) return undefined
-    if (this.review.isDue) return 0
+    if (this.review.isDue || this.#mayRelease) return 0
     if (this.#waiting.first(({ message }) => !this.isHeld(message.type)) !== undefined) return 0
     const timer = this.timers.nextOf((type) => this.#roomForTimersOf(type) > 0)
     const dueMs = Math.min(timer?.dueMs ?? Infinity, this.expiryDueMs, this.runs.dueMs ?? Infinity)
@@ -305,6 +337,7 @@ export class TransactionalOutbox {
   begin(nowMs: number): void {
     this.#nowMs = Math.floor(nowMs)
     this.#isInStep = true
+    if (this.#mayRelease) this.#releaseHeld()
   }
 
   /** Ends a step. Returns the dead letters that it has made. */
@@ -476,6 +509,61 @@ export class TransactionalOutbox {
     this.outbound.clearAcks()
   }
 
+  /** Takes the partition's split state, between steps. The rows of the actors that have left are frozen. */
+  followSplit(split: OutboxSplit): void {
+    invariant(!this.#isInStep, "a split proceeds only between the steps of an outbox")
+    const [before, { division }] = [this.#split.division, split]
+    this.#split = split
+    this.#routes = this.#newRoutes()
+    if (division?.handover === before?.handover) return
+    this.events.pinned = division?.handover.events ?? NONE
+    this.#store.freeze(
+      division &&
+        ((key, value) => {
+          const owner = ownerOfValue(key.charAt(0), value)
+          return owner !== undefined && division.goesToChild(owner) && isInherited(key, division.handover)
+        }),
+    )
+  }
+
+  /** Prepares the rows for a division into these partitions, between steps. */
+  handOver(partitioning: Partitioning): OutboxHandover {
+    invariant(this.isDrained, "no batch that was routed before a split is delivered after it")
+    for (const delivery of this.#inbox.values()) {
+      const receiver = partitionOf(delivery.message, partitioning)
+      if (receiver !== this.address.partition) this.attempts.delete(delivery.number)
+      if (delivery.timer === 0 || partitionOf(senderOf(delivery.message), partitioning) === receiver) continue
+      // The message leaves its timer's partition, so it counts as sent.
+      this.#endFiring(delivery.timer)
+      this.#inbox.set(delivery.number, { ...delivery, timer: 0 })
+    }
+    return {
+      rows: COPIED_TABLES.flatMap((letter) => this.#store.rowsOf(letter)).map(
+        (row) => [row.key, row.encode() as Uint8Array] as const, // the row exists
+      ),
+      lastNumber: this.#counter,
+      events: Array.from(this.events.all(), ({ type, trimmed, last }) => ({
+        type,
+        trimmed: trimmed.number,
+        last: last.number,
+      })),
+    }
+  }
+
+  /** Deletes up to `countMax` rows that were kept for the partition's children, and returns their number. */
+  prune(countMax: number): number {
+    this.events.deleteTrimmedPins()
+    return this.#store.deleteFrozen(countMax)
+  }
+
+  /** Records that a linked group has split, between steps. */
+  raiseLink(group: GroupName, partitions: number): void {
+    const links = this.#settings.links.map((link) =>
+      link.group === group && link.partitions < partitions ? { ...link, partitions } : link,
+    )
+    if (links.length > 0) this.#settingsRow.set("", { ...this.#settings, links })
+  }
+
   /** Sets or deletes a row that storage already has in this form, between steps. Throws Malformed. */
   load(key: string, bytes: Uint8Array | undefined): void {
     invariant(!this.#isInStep, "rows are loaded only between the steps of an outbox")
@@ -514,6 +602,30 @@ export class TransactionalOutbox {
 
   get #drains(): boolean {
     return backlogDrainsUnder(this.#semantics)
+  }
+
+  get #mayRelease(): boolean {
+    return this.#held.size > 0 && this.#split.heldFor === undefined
+  }
+
+  /** A partition of the splitting group holds all its messages, because a child's could overtake the parent's. */
+  #holdsMessagesTo(group: GroupName): boolean {
+    const { heldFor } = this.#split
+    return heldFor === group || heldFor === this.address.group
+  }
+
+  #releaseHeld(): void {
+    for (const { number, group, message } of this.#held.values()) {
+      this.#held.delete(number)
+      this.#route(group, message, 0)
+    }
+  }
+
+  #newRoutes(): Routes {
+    const { group, tags, quorum, definitions } = this.#options
+    const { partitions } = this.#split
+    const own: Link = { group, partitions, ...(tags && { tags }), quorum, classes: [...definitions.keys()] }
+    return new Routes(own, this.#settings.links)
   }
 
   #roomForTimersOf(type: string): number {
@@ -658,7 +770,8 @@ export class TransactionalOutbox {
     const link = this.#routes.linkTo(group)
     const to = link && { group, partition: partitionOf(message, link) }
     if (to !== undefined && !this.#isLocal(to)) {
-      this.outbound.push(to, message)
+      if (!this.#holdsMessagesTo(group)) this.outbound.push(to, message)
+      else this.#held.set(++this.#counter, withOwnArguments({ number: this.#counter, group, message }))
       return 0
     }
     const number = ++this.#counter
@@ -694,7 +807,7 @@ export class TransactionalOutbox {
 
   /** Takes a message that another partition has routed. Its actor executes only in the partition that owns it. */
   #accept(delivery: Delivery): void {
-    if (this.#ownership?.isForeign(delivery.message) !== true) return void this.#enqueue(delivery)
+    if (this.#split.ownership?.isForeign(delivery.message) !== true) return void this.#enqueue(delivery)
     this.#bury(delivery, {
       code: "Misrouted",
       detail: `group ${delivery.senderGroup} sent it to a partition that does not own the actor; link the groups again, and send a new message`,
@@ -725,9 +838,13 @@ export class TransactionalOutbox {
     if (this.attempts.size > 0) this.attempts.delete(number)
   }
 
-  #finish({ number, timer: timerNumber }: Delivery): void {
+  #finish({ number, timer }: Delivery): void {
     this.#dequeue(number)
-    const timer = timerNumber === 0 ? undefined : this.timers.get(timerNumber)
+    if (timer !== 0) this.#endFiring(timer)
+  }
+
+  #endFiring(number: number): void {
+    const timer = this.timers.get(number)
     if (timer === undefined) return
     if (timer.everyMs === 0) this.timers.delete(timer)
     else this.timers.set({ ...timer, firing: 0 })

@@ -15,9 +15,14 @@ export interface RowObserver<Value> {
   removed(value: Value): void
 }
 
+/** `key` begins with the letter of the row's table. */
+type RowTest = (key: string, value: unknown) => boolean
+
+type AnyTable = Pick<RowTable<never, never>, "load" | "takeChanges" | "rows" | "freeze" | "deleteFrozen">
+
 /** All rows of one outbox. The first letter of a row's key names its table. */
 export class RowStore {
-  readonly #tables = new Map<string, Pick<RowTable<never, never>, "load" | "takeChanges" | "rows">>()
+  readonly #tables = new Map<string, AnyTable>()
 
   /** Creates a table whose keys are texts. */
   named<Value>(letter: string, codec: Codec<Value>, observer?: RowObserver<Value>): RowTable<string, Value> {
@@ -51,10 +56,24 @@ export class RowStore {
     for (const table of this.#tables.values()) yield* table.rows()
   }
 
-  #add<Table extends Pick<RowTable<never, never>, "load" | "takeChanges" | "rows">>(
-    letter: string,
-    table: Table,
-  ): Table {
+  /** Returns the rows of one table, sorted by key. */
+  rowsOf(letter: string): ReadonlyArray<OutboxRowChange> {
+    return [...(this.#tables.get(letter)?.rows() ?? [])].toSorted((a, b) => (a.key < b.key ? -1 : 1))
+  }
+
+  /** See {@link RowTable.freeze}. */
+  freeze(isFrozen: RowTest | undefined): void {
+    for (const table of this.#tables.values()) table.freeze(isFrozen)
+  }
+
+  /** Deletes up to `countMax` frozen rows, the same ones at every replica. Returns their number. */
+  deleteFrozen(countMax: number): number {
+    let count = 0
+    for (const table of this.#tables.values()) count += table.deleteFrozen(countMax - count)
+    return count
+  }
+
+  #add<Table extends AnyTable>(letter: string, table: Table): Table {
     invariant(!this.#tables.has(letter), "each table of the outbox has its own letter")
     this.#tables.set(letter, table)
     return table
@@ -75,6 +94,10 @@ export class RowTable<Key extends string | number, Value> {
   readonly #changed = new Map<Key, boolean>()
   #highestKey: Key | undefined
   #isSorted = true
+  #isFrozen: RowTest | undefined
+  readonly #frozen = new Map<Key, Value>()
+  /** The keys of `#frozen`, highest first. Undefined until they are needed. */
+  #frozenKeys: Array<Key> | undefined
 
   constructor(
     letter: string,
@@ -126,8 +149,42 @@ export class RowTable<Key extends string | number, Value> {
 
   load(text: string, bytes: Uint8Array | undefined): void {
     const key = this.#parseKey(text)
-    this.#replace(key, bytes && decode(this.#codec, ownCopyOf(bytes)))
+    const value = bytes && decode(this.#codec, ownCopyOf(bytes))
     this.#changed.delete(key)
+    if (this.#isFrozen === undefined) return void this.#replace(key, value)
+    const isFrozen = value !== undefined && this.#isFrozen(this.#letter + text, value)
+    if (isFrozen) this.#frozen.set(key, value)
+    else this.#frozen.delete(key)
+    this.#frozenKeys = undefined
+    this.#replace(key, isFrozen ? undefined : value)
+  }
+
+  /**
+   * Hides the rows that pass the test from the table's readers and its observer, while storage keeps them. Rows that
+   * were frozen before return.
+   */
+  freeze(isFrozen: RowTest | undefined): void {
+    // An index may still hold the old object, and must take it for a stale one.
+    for (const [key, value] of this.#frozen) this.#replace(key, { ...value })
+    this.#frozen.clear()
+    this.#frozenKeys = undefined
+    this.#isFrozen = isFrozen
+    if (isFrozen === undefined) return
+    for (const [key, value] of this.#values) {
+      if (!isFrozen(`${this.#letter}${key}`, value)) continue
+      this.#replace(key, undefined)
+      this.#frozen.set(key, value)
+    }
+  }
+
+  deleteFrozen(countMax: number): number {
+    const keys = (this.#frozenKeys ??= [...this.#frozen.keys()].toSorted((a, b) => (a < b ? 1 : -1)))
+    const deleted = keys.splice(Math.max(0, keys.length - countMax))
+    for (const key of deleted) {
+      this.#frozen.delete(key)
+      this.#changed.set(key, true)
+    }
+    return deleted.length
   }
 
   takeChanges(into: Array<OutboxRowChange>): void {
@@ -137,11 +194,12 @@ export class RowTable<Key extends string | number, Value> {
   }
 
   *rows(): Generator<OutboxRowChange> {
-    for (const key of this.#values.keys()) yield this.#rowOf(key)
+    for (const keys of [this.#values.keys(), this.#frozen.keys()])
+      for (const key of keys) yield this.#rowOf(key)
   }
 
   #rowOf(key: Key): OutboxRowChange {
-    return new TakenRow(this.#letter, key, this.#codec, this.#values.get(key))
+    return new TakenRow(this.#letter, key, this.#codec, this.#values.get(key) ?? this.#frozen.get(key))
   }
 
   /** Returns whether the key had a value. */
@@ -178,6 +236,11 @@ class TakenRow<Value> implements OutboxRowChange {
   encode(): Uint8Array | undefined {
     return this.#value === undefined ? undefined : encode(this.#codec, this.#value)
   }
+}
+
+/** Decodes a stored row of the table with this codec. Throws Malformed. */
+export function decodeRow<Value>(codec: Codec<Value>, bytes: Uint8Array): Value {
+  return decode(withClassVersion(codec), bytes)
 }
 
 /** Like the row of an actor, an outbox row starts with the version of its class. */

@@ -282,7 +282,7 @@ export function orNone<Value>(values: ReadonlyArray<Value>): ReadonlyArray<Value
   return values.length === 0 ? NONE : values
 }
 
-const runCodec: Codec<Run> = struct({
+export const runCodec: Codec<Run> = struct({
   token: text,
   type: text,
   key: text,

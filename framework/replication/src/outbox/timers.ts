@@ -206,6 +206,11 @@ export function ownerTypeOf({ owner }: Timer): string {
   return owner.slice(0, owner.indexOf("\0"))
 }
 
+export function ownerActorOf(timer: Timer): { readonly type: string; readonly key: string } {
+  const type = ownerTypeOf(timer)
+  return { type, key: timer.owner.slice(type.length + 1) }
+}
+
 function isDueBefore(a: Timer, b: Timer): boolean {
   return a.dueMs < b.dueMs || (a.dueMs === b.dueMs && a.number < b.number)
 }
@@ -227,7 +232,7 @@ export function decodeTimerPayload({ payload }: Timer): {
   return decode(payloadCodec, Buffer.from(payload, "latin1"))
 }
 
-const timerCodec: Codec<Timer> = struct({
+export const timerCodec: Codec<Timer> = struct({
   number: varint,
   dueMs: varint,
   everyMs: varint,

@@ -1,4 +1,4 @@
-import type { Digest, ReplicaId } from "@lockstep/core"
+import { type Digest, type ReplicaId, type StateTree } from "@lockstep/core"
 
 /**
  * Maximum number of commands between two checkpoints. The limit bounds memory use, because changed actors
@@ -29,6 +29,15 @@ export const RESIDENT_ACTOR_BYTES_MAX = 256 * 1024 * 1024
 export interface Checkpoint {
   readonly header: Uint8Array
   readonly rows: Iterable<readonly [id: string, bytes: Uint8Array]>
+  /** Set if the replica has just built this checkpoint. `rows` then leaves out the existing actors. */
+  readonly index?: CheckpointIndex | undefined
+}
+
+/** What a replica would otherwise learn by reading all actors of a checkpoint. The protocol takes over the tree. */
+export interface CheckpointIndex {
+  readonly tree: StateTree
+  /** The number of actors, by class. */
+  readonly actorCounts: ReadonlyMap<string, number>
 }
 
 /** The delta from the previous checkpoint to a new one. A row without bytes is deleted. */

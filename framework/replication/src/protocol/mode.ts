@@ -176,7 +176,7 @@ export interface ReplicaOptions extends PartitionMembership {
   readonly replica: ReplicaId
   readonly definitions: ReadonlyMap<string, ActorDefinition>
   readonly determinism: Determinism
-  /** The number of partitions in the group, which decides where messages go. Default: 1. */
+  /** The number of partitions that the group was created with. The replica's state knows of later splits. Default: 1. */
   readonly partitions?: number
   /** Whether the group places actors by the tags of their keys. Default: false. */
   readonly tags?: boolean | undefined

@@ -1,6 +1,7 @@
 import type { ActorDefinition } from "@lockstep/actor"
 import type { Digest, ReplicaId, Roster } from "@lockstep/core"
 import type { LogCursorPosition } from "./log.ts"
+import type { Handover } from "../split/state.ts"
 
 /** The rows of one bucket (hash partition) of a checkpoint, by id. */
 export type BucketRows = ReadonlyMap<string, Uint8Array>
@@ -16,6 +17,8 @@ export interface RestoreRules {
   merge?(headers: ReadonlyArray<Uint8Array>): CheckpointMerge
   /** Prepares a replica's first checkpoint. `header` is the backup's header. */
   seed(header: Uint8Array, target: SeedTarget): SeedCheckpoint
+  /** Prepares the first checkpoint of a partition that comes from a split. Defined only in modes that can split. */
+  inherit?(handover: Handover, target: ChildTarget): SeedCheckpoint
 }
 
 export interface CheckpointSummary {
@@ -45,6 +48,11 @@ interface SeedTarget {
    * backup's. Undefined in modes that read no log.
    */
   readonly log: LogCursorPosition | undefined
+}
+
+interface ChildTarget extends Pick<SeedTarget, "definitions"> {
+  /** The cursor at the first entry of the child's log, which is never executed. */
+  readonly log: LogCursorPosition
 }
 
 export interface SeedCheckpoint {

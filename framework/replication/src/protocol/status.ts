@@ -6,6 +6,7 @@ import {
   type ReplicaId,
   type Roster,
   type Schema,
+  type Ownership,
 } from "@lockstep/core"
 import type { PartitionAddress } from "../outbox/address.ts"
 import type { TransactionalOutbox } from "../outbox/outbox.ts"
@@ -14,6 +15,7 @@ import type { StoredActors } from "./inspection.ts"
 import type { TermStatus } from "./term.ts"
 import type { QuorumStatus } from "./quorum.ts"
 import { type QuarantineStatus, type StuckStatus } from "./stuck.ts"
+import type { SplitState } from "../split/state.ts"
 
 /**
  * The state of a replica that rejoined the group after its state or log was found to be wrong.
@@ -139,6 +141,8 @@ export interface ReplicaStatus extends CommonReplicaStatus, LogStatus, Checkpoin
   readonly quarantine?: (nowMs: number) => ReadonlyArray<QuarantineStatus>
   /** @internal Returns the partition's messages, timers and events. Undefined if no class uses messaging. */
   readonly messaging?: (() => MessagingView) | undefined
+  /** @internal Returns the partition's part in splits. Defined in the modes that can split, while its rows are loaded. */
+  readonly split?: (() => SplitView) | undefined
   /** @internal Returns the partition's actors, for an operator to read. */
   readonly stored?: () => StoredActors
   /** @internal Like `stored`, but with the journal's uncommitted records. Defined in modes that have such records. */
@@ -155,6 +159,22 @@ export interface MessagingView {
   readonly committed: number | undefined
   /** The number of messages and timers that this replica has executed since it started. */
   readonly executed: number
+}
+
+/** @internal A replica's state of splits, for reading between two steps. */
+export interface SplitView {
+  readonly state: SplitState
+  /** The group's number of partitions, as far as this partition's own actors are concerned. */
+  readonly partitions: number
+  /** Undefined if every caller finds the right partition. */
+  readonly ownership: Ownership | undefined
+  readonly isDrained: boolean
+  /** Whether `state` may leave this replica, like the result of a call. */
+  readonly isCommitted: boolean
+  /** Up to this position, the replica's checkpoints hold the right state, and nothing will undo it. */
+  readonly finalUpTo: number
+  /** Whether enough voters have stored a checkpoint to survive the tolerated faults. */
+  readonly isDurable: boolean
 }
 
 /** One caller's rate limit, as a replica enforces it. */

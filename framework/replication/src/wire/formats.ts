@@ -46,4 +46,9 @@ export const WireFormatByte = {
   ChannelPacket: 0x63,
   EventPoll: 0x65,
   EventReply: 0x66,
+
+  /** The body of a split entry in the log, a partition's row about splits, and the phase within that row. */
+  SplitCommand: 0x03,
+  SplitState: 0x04,
+  SplitPhase: 0x05,
 } as const

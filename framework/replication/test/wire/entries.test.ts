@@ -26,6 +26,7 @@ describe("the kinds of log entries", () => {
       "15 Skip",
       "16 Lift",
       "17 UncleanElection",
+      "18 Split",
     ])
   })
 

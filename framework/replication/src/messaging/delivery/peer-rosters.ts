@@ -1,5 +1,6 @@
 import type { GroupName, ReplicaId, Roster } from "@lockstep/core"
 import type { PartitionAddress } from "../../outbox/address.ts"
+import type { Link } from "../../outbox/settings.ts"
 
 /** Minimum interval between two lookups of a group, so that a faulty replica cannot cause a flood of them. */
 const LOOKUP_INTERVAL_MS_MIN = 500
@@ -34,9 +35,9 @@ export class PeerRosters {
   }
 
   /** Whether to look the group up now. If so, records that it is. */
-  takeLookup(group: GroupName, nowMs: number): boolean {
+  takeLookup({ group, partitions }: Pick<Link, "group" | "partitions">, nowMs: number): boolean {
     const known = this.#of(group)
-    const isUrgent = known.isSuspect || known.rosters.length === 0
+    const isUrgent = known.isSuspect || known.rosters.length < partitions
     const dueMs = isUrgent
       ? known.lookedUpMs + LOOKUP_INTERVAL_MS_MIN
       : Math.max(known.lookedUpMs, known.adoptedMs) + LOOKUP_INTERVAL_MS

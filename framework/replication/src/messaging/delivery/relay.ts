@@ -101,7 +101,10 @@ export class Relay {
   poll(host: RelayHost): void {
     const { routes } = this.#outbox
     for (const { group, partitions } of routes.all)
-      if ((group !== routes.own || partitions > 1) && this.#rosters.takeLookup(group, host.nowMs))
+      if (
+        (group !== routes.own || partitions > 1) &&
+        this.#rosters.takeLookup({ group, partitions }, host.nowMs)
+      )
         host.emit({ _tag: "LookUpRosters", group })
     this.#nowMs = host.nowMs
     if (this.#senders.size + this.#receivers.size === 0) return

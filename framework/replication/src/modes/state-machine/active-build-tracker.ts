@@ -1,4 +1,4 @@
-import { OUTBOX_CLASS } from "@lockstep/actor"
+import { OUTBOX_CLASS, splitsUnder } from "@lockstep/actor"
 import {
   type Attestation,
   type Build,
@@ -229,7 +229,8 @@ export class ActiveBuildTracker {
       return envelope?._tag === "BuildAnnouncement" ? this.#begin(seq, timeNs) : undefined
     // A messaging entry sends messages as a call does, so a new build must not execute it again either.
     const isMessaging = envelope?._tag === "Messaging" && this.#stated.build.classes.has(OUTBOX_CLASS.type)
-    if (envelope?._tag === "Batch" || envelope?._tag === "Opening" || isMessaging) {
+    const isSplit = envelope?._tag === "Split" && splitsUnder(semanticsVersionOf(this.#stated.build))
+    if (envelope?._tag === "Batch" || envelope?._tag === "Opening" || isMessaging || isSplit) {
       if (!this.#hasEnded) this.#lastCall = seq
     } else if (envelope?._tag === "Attestation") this.#attest(envelope)
     else if (envelope?._tag === "AbandonBuild" && envelope.answered === this.#answered)

@@ -31,12 +31,12 @@ import {
   ownCopyOf,
   stuckRefusalFor,
   readerOf,
-  type Ownership,
 } from "@lockstep/core"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { CallerRateLimiter } from "../../replica/caller-rate-limiter.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 import { type ExecutionGate } from "./execution-gate.ts"
+import type { SplitTracker } from "../../split/tracker.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -52,7 +52,7 @@ export class BatchExecutor {
   readonly #actors: ActorTable
   readonly #sessions: SessionTable
   readonly #gate: ExecutionGate
-  readonly #ownership: Ownership | undefined
+  readonly #split: Pick<SplitTracker, "ownership">
   readonly #outbox: TransactionalOutbox | undefined
   readonly #observer: CommandObserver | undefined
   readonly #stopwatch: Stopwatch | undefined
@@ -71,7 +71,7 @@ export class BatchExecutor {
     readonly actors: ActorTable
     readonly sessions: SessionTable
     readonly gate: ExecutionGate
-    readonly ownership: Ownership | undefined
+    readonly split: Pick<SplitTracker, "ownership">
     readonly outbox?: TransactionalOutbox | undefined
     readonly observer: CommandObserver | undefined
     readonly stopwatch: Stopwatch | undefined
@@ -81,7 +81,7 @@ export class BatchExecutor {
     this.#actors = options.actors
     this.#sessions = options.sessions
     this.#gate = options.gate
-    this.#ownership = options.ownership
+    this.#split = options.split
     this.#outbox = options.outbox
     this.#observer = options.observer
     this.#stopwatch = options.stopwatch
@@ -156,17 +156,20 @@ export class BatchExecutor {
     { method, key }: BatchCommand,
     target: ResolvedMethod | RefusalReason,
   ): boolean {
-    if (this.#ownership === undefined) return false
-    if (typeof target === "object" && (target.member === KEYS_METHOD || target.residents.has(key)))
-      return false
-    return this.#ownership.isForeign({ type: methods[method]?.type ?? "", key })
+    const { ownership } = this.#split
+    if (ownership === undefined) return false
+    if (typeof target === "object") {
+      if (target.member === KEYS_METHOD) return false
+      if (!ownership.storesForeignActors && this.#actors.isResident(target, key)) return false
+    }
+    return ownership.isForeign({ type: methods[method]?.type ?? "", key })
   }
 
   #apply(batch: Batch, semantics: number, isReplayed: boolean): StoredBatchResult {
     const observer = isReplayed ? undefined : this.#observer
     const stopwatch = isReplayed ? undefined : this.#stopwatch
     const budget = this.limiter.budgetOfClient(batch.client)
-    const writer = this.#outcomes
+    const [writer, { ownership }] = [this.#outcomes, this.#split]
     writer.reset()
     const room = this.#sessions.outcomeCapacityBytes(batch)
     const nowMs = this.#nowMs
@@ -202,8 +205,8 @@ export class BatchExecutor {
       }
       const command = batch.commands[index] as BatchCommand // the index is in bounds
       const target = targets[command.method] as ResolvedMethod | "UnknownActor" | "UnknownMethod" // the decoder checked the index
-      if (this.#ownership !== undefined && this.isForeign(batch, command, target)) {
-        writeRefusedOutcome(writer, ...this.#ownership.refusalFor(caller))
+      if (ownership !== undefined && this.isForeign(batch, command, target)) {
+        writeRefusedOutcome(writer, ...ownership.refusalFor(caller))
         continue
       }
       if (typeof target === "string") {

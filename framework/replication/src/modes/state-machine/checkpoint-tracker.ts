@@ -143,6 +143,7 @@ export class CheckpointTracker {
   #compactedAt = 0
   /** The position of the last checkpoint that this replica has written to disk. */
   #persistedSeq = 0
+  #confirmedSeq = 0
   #ticks = 0
   readonly #backoff = new AppendBackoff()
   readonly #changes: ChangeTracker | undefined
@@ -207,12 +208,17 @@ export class CheckpointTracker {
     return this.#stability.durable?.seq ?? 0
   }
 
+  /** Position of this replica's latest checkpoint that is known to be the stable one; 0 before the first. */
+  get confirmed(): number {
+    return this.#confirmedSeq
+  }
+
   /** Restores the state from a checkpoint. Throws Malformed if it is damaged. */
   restore(checkpoint: Checkpoint): CheckpointHeader {
     const { header, state } = this.#state.restore(checkpoint, this.#checkpointer)
     const { seq, chain, roster, since, builds } = header
     this.#lastSeq = seq
-    const isAwaited = since === seq || builds !== undefined
+    const isAwaited = since === seq || builds !== undefined || this.#state.split.isDivided
     const { epoch } = roster
     // A whole copy is already on this replica's disk, if it has one. Shards must still be written.
     const durable = this.#shards === 0 && this.#options.shelf !== undefined
@@ -248,7 +254,7 @@ export class CheckpointTracker {
    */
   read(
     { seq, payload, source }: Entry,
-    { envelope, result, messages }: AppliedEntry,
+    { envelope, result, messages, prunedRows }: AppliedEntry,
     isReplayed: boolean,
   ): ReadonlyArray<CheckpointChanges> {
     const { checkpointEveryBatches, checkpointEveryBytes = Number.POSITIVE_INFINITY } = this.#options
@@ -260,7 +266,7 @@ export class CheckpointTracker {
     const bytes = payload.length + source.length + ENTRY_OVERHEAD_BYTES
     const isBatch = envelope?._tag === "Batch"
     const batches = isBatch || (this.#outbox !== undefined && envelope?._tag === "Messaging") ? 1 : 0
-    const commands = messages + (isBatch ? envelope.commands.length : 0)
+    const commands = messages + prunedRows + (isBatch ? envelope.commands.length : 0)
     const share = Math.max(
       batches / checkpointEveryBatches,
       commands / COMMANDS_BETWEEN_CHECKPOINTS_MAX,
@@ -358,7 +364,10 @@ export class CheckpointTracker {
     const before = this.#takeRows(Number.POSITIVE_INFINITY)
     this.#actors.removeExpiredTombstones(Number(position.timeNs / 1_000_000n))
     this.#changes?.mark(position.seq)
-    this.#checkpointer.gather({ sessions: this.#sessions.takeChanges() })
+    this.#checkpointer.gather({
+      sessions: this.#sessions.takeChanges(),
+      split: this.#state.split.takeChange(),
+    })
     this.#outboxRows = this.#outbox?.takeChanges() ?? []
     const owed = (this.#changes?.owed ?? 0) + this.#outboxRows.length
     this.#partial = { position, slot: this.#slot, isReplayed, isAwaited, rows: owed }
@@ -404,7 +413,7 @@ export class CheckpointTracker {
       chain,
       state,
       isReplayed,
-      isAwaited: isAwaited || since === seq || mayRelease,
+      isAwaited: isAwaited || since === seq || mayRelease || this.#state.split.isDivided,
       epoch,
       isKept,
       durable: false,
@@ -527,6 +536,7 @@ export class CheckpointTracker {
       return {
         diverged: `this replica's state has diverged: its state digest at entry ${stable.seq} is ${own.state.slice(0, 12)}, but a quorum of replicas reports ${stable.state.slice(0, 12)}`,
       }
+    if (stable !== undefined && own !== undefined) this.#confirmedSeq = stable.seq
     const confirmed = own !== undefined && !own.isReplayed
     return { confirmed }
   }

@@ -41,6 +41,7 @@ import { WireFormatByte } from "../../wire/formats.ts"
 import { CheckpointShards } from "./shards.ts"
 import { type GateState, gateStateCodec } from "./execution-gate.ts"
 import { type Verdicts, verdictsCodec } from "./verdict-tally.ts"
+import { SPLIT_ROW_ID } from "../../split/state.ts"
 
 /**
  * A checkpoint's metadata: the log position, the group's membership and class versions at that position, and
@@ -78,7 +79,7 @@ export interface CheckpointHeader {
 
 /** Collects the rows changed since the last checkpoint, and maintains the digest of the whole state. */
 export class Checkpointer {
-  readonly #tree = new StateTree()
+  #tree = new StateTree()
   readonly #shards: CheckpointShards | undefined
   /** Changed rows of the checkpoint in progress; undefined for a deleted row. */
   #rows = new Map<string, Uint8Array | undefined>()
@@ -104,7 +105,9 @@ export class Checkpointer {
     readonly actors?: ReadonlyArray<ActorRow>
     readonly sessions?: ReadonlyMap<SessionId, Buffer | undefined>
     readonly outbox?: ReadonlyArray<OutboxRowChange>
+    readonly split?: Uint8Array | undefined
   }): void {
+    if (changes.split !== undefined) this.#change(SPLIT_ROW_ID, changes.split)
     for (const row of changes.outbox ?? []) this.#change(actorRowId(OUTBOX_CLASS.type, row.key), row.encode())
     for (const { type, key, bytes } of changes.actors ?? [])
       this.#change(actorRowId(type, key), unlessDeleted(bytes))
@@ -149,6 +152,7 @@ export class Checkpointer {
     readonly header: CheckpointHeader
     readonly state: Digest
     readonly sessions: ReadonlyMap<SessionId, Uint8Array>
+    readonly split: Uint8Array | undefined
   } {
     const header = decodeCheckpointHeader(checkpoint.header)
     // Such a checkpoint lacks the limits, and a schema with pseudo-classes fits no build.
@@ -158,11 +162,14 @@ export class Checkpointer {
       )
     const sessions = new Map<SessionId, Uint8Array>()
     let refusal: unknown
+    let split: Uint8Array | undefined
+    this.#tree = checkpoint.index?.tree ?? this.#tree
     for (const [id, bytes] of checkpoint.rows) {
-      this.#tree.set(id, bytes)
+      if (checkpoint.index === undefined) this.#tree.set(id, bytes)
       this.#shards?.restore(id, bytes)
       const actor = parseActorRow(id, bytes)
-      if (actor === undefined) sessions.set(parseSessionRowId(id), bytes)
+      if (id === SPLIT_ROW_ID) split = bytes
+      else if (actor === undefined) sessions.set(parseSessionRowId(id), bytes)
       else
         try {
           onActor(actor)
@@ -174,7 +181,7 @@ export class Checkpointer {
       throw new Malformed("the checkpoint's rows do not match the digest in its header")
     if (refusal !== undefined) throw refusal
     this.#tree.takeChanges()
-    return { header, state: digest(checkpoint.header), sessions }
+    return { header, state: digest(checkpoint.header), sessions, split }
   }
 
   /**
@@ -230,7 +237,7 @@ const withBuilds = versionedStruct(WireFormatByte.StateMachineCheckpointWithBuil
   builds: copiedBytes,
   root: hexDigest,
 })
-const rateLimitsCodec = struct({
+export const rateLimitsCodec = struct({
   partitions: varint,
   limits: list(struct({ caller: text, perSecond: varint, burst: varint, credits: varint, atMs: varint })),
 })

@@ -3,6 +3,7 @@ import { optionalVarint, remainingBytes, struct, varint } from "@lockstep/core/c
 import { MESSAGING_ENTRY } from "../../outbox/entry.ts"
 import { VERDICT_ENTRIES } from "./verdict-entries.ts"
 import { type Execution } from "../../protocol/stuck.ts"
+import { SPLIT_ENTRY } from "../../split/entry.ts"
 
 /** The entries of a state machine's log. `PartitionState.apply` has a case for each. */
 export const STATE_MACHINE_ENTRIES = defineEntries({
@@ -33,6 +34,7 @@ export const STATE_MACHINE_ENTRIES = defineEntries({
    */
   EarlyCheckpoint: entryKind({ kind: 12, writer: undefined, body: struct({ asOf: varint }) }),
   ...VERDICT_ENTRIES,
+  Split: SPLIT_ENTRY,
 })
 
 export type StateMachineEnvelope = EnvelopeOf<typeof STATE_MACHINE_ENTRIES.kinds>

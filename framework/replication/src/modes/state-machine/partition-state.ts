@@ -4,6 +4,7 @@ import {
   usesMessaging,
   checkpointsEarlyUnder,
   votesOnStuckCalls,
+  splitsUnder,
 } from "@lockstep/actor"
 import {
   type Attestation,
@@ -19,7 +20,6 @@ import {
   SessionTable,
   type StoredBatchResult,
   replicaSource,
-  Ownership,
 } from "@lockstep/core"
 import type { Checkpoint } from "../../protocol/checkpoint.ts"
 import type { ReplicaEvent } from "../../protocol/event.ts"
@@ -39,6 +39,9 @@ import { NO_VERDICTS, VerdictTally } from "./verdict-tally.ts"
 import { type VerdictEntry } from "./verdict-entries.ts"
 import { type ReadAheadStart } from "./read-ahead.ts"
 import { type Execution } from "../../protocol/stuck.ts"
+import type { SplitCommand } from "../../split/entry.ts"
+import { type SplitHost, SplitTracker } from "../../split/tracker.ts"
+import { inheritedHeaderOf } from "./restore.ts"
 
 /** The result of applying a log entry. The replica chooses its next action from this result. */
 export type EntryResult =
@@ -63,6 +66,8 @@ export interface AppliedEntry {
   readonly result: EntryResult
   /** The number of messages that have executed at the entry. */
   readonly messages: number
+  /** The number of rows that the entry has deleted, because they belong to the partition's children. */
+  readonly prunedRows: number
 }
 
 interface PartitionStateSetup {
@@ -91,6 +96,9 @@ export class PartitionState {
   readonly cutover: BuildCutover
   readonly execution: BatchExecutor
   readonly gate = new ExecutionGate()
+  readonly split: SplitTracker
+  /** No entry after this position has changed the state of `split`. */
+  splitSeq = 0
   verdicts = new VerdictTally()
   /** Undefined unless a class has `messaging: true`. */
   readonly messaging: StateMachineMessaging | undefined
@@ -100,6 +108,7 @@ export class PartitionState {
   readonly #cursor: LogCursor
   readonly #shadow: PartitionStateSetup["shadow"]
   #appliedSeq = 0
+  #prunedRows = 0
 
   constructor(options: StateMachineReplicaOptions, setup: PartitionStateSetup) {
     const { definitions, roster, logId: log, observer, stopwatch } = options
@@ -125,13 +134,14 @@ export class PartitionState {
         })
       : undefined
     const outbox = this.messaging?.outbox
+    const split = (this.split = new SplitTracker(options, outbox))
     this.execution = new BatchExecutor({
       log,
       past: cursor,
       actors,
       sessions,
       gate,
-      ownership: Ownership.of(options.partition, options),
+      split,
       outbox,
       observer,
       stopwatch,
@@ -180,12 +190,16 @@ export class PartitionState {
     checkpointer: Checkpointer,
   ): { readonly header: CheckpointHeader; readonly state: Digest } {
     const outbox = this.messaging?.outbox
-    const { header, state, sessions } = checkpointer.restore(checkpoint, (row) =>
+    const { header, state, sessions, split } = checkpointer.restore(checkpoint, (row) =>
       row.type === OUTBOX_CLASS.type && outbox !== undefined
         ? outbox.load(row.key, row.bytes)
         : this.actors.restore(row),
     )
+    for (const [type, count] of checkpoint.index?.actorCounts ?? []) this.actors.restoreStored(type, count)
     this.sessions.restore(sessions)
+    this.split.load(split)
+    this.splitSeq = header.seq
+    this.actors.keepsTombstones = this.split.isDivided
     this.execution.limiter.restore(header.rateLimits)
     this.verdicts = new VerdictTally(header.stuck?.verdicts)
     if (header.stuck !== undefined) this.gate.restore(header.stuck.gate)
@@ -207,6 +221,7 @@ export class PartitionState {
       "entries are applied once, without gaps",
     )
     this.#appliedSeq = seq
+    this.#prunedRows = 0
     const envelope = STATE_MACHINE_ENTRIES.read(entry)
     const activation = this.cutover.read({ seq, timeNs }, envelope)
     if (activation !== undefined) {
@@ -220,7 +235,7 @@ export class PartitionState {
     const result =
       envelope === undefined ? REJECTED : this.#apply(envelope, entry.source, wasAnswered, outputs)
     this.gate.endEntry()
-    return { envelope, result, messages: this.messaging?.takeExecuted() ?? 0 }
+    return { envelope, result, messages: this.messaging?.takeExecuted() ?? 0, prunedRows: this.#prunedRows }
   }
 
   /** Whether an `EarlyCheckpoint` entry from this writer counts. */
@@ -278,6 +293,9 @@ export class PartitionState {
       case "Lift":
         this.gate.quarantine.lift()
         return DONE
+      case "Split":
+        if (!this.executes) return DONE
+        return splitsUnder(this.#semantics) ? this.#split(envelope.command, isReplayed, outputs) : REJECTED
       case "Unknown":
         return this.executes ? REJECTED : DONE
     }
@@ -295,6 +313,32 @@ export class PartitionState {
     const answer = this.execution.execute(envelope, isReplayed, this.#semantics)
     this.messaging?.endEntry(isReplayed, outputs)
     return answer === undefined ? DONE : { _tag: "Answered", client, answer }
+  }
+
+  #split(command: SplitCommand, isReplayed: boolean, outputs: Array<ReplicaOutput>): EntryResult {
+    const { split, actors } = this
+    const rows = split.apply(command, this.#splitHost)
+    if (rows === undefined) return DONE
+    this.#prunedRows = rows
+    this.splitSeq = this.#cursor.seq
+    actors.keepsTombstones = split.isDivided
+    this.messaging?.beginEntry(isReplayed)
+    this.messaging?.endEntry(isReplayed, outputs)
+    // The children wait for the checkpoint at the split. One at the hold leaves it few changes.
+    const isOwnHold = command._tag === "Hold" && command.attempt.group === this.#options.group
+    const isDue = isOwnHold || command._tag === "Split" || (command._tag === "Prune" && !split.isDivided)
+    return isDue && this.#takesRequests ? { _tag: "CheckpointRequested" } : DONE
+  }
+
+  readonly #splitHost: SplitHost = {
+    handOver: (partitions) => {
+      const [{ seq: position, timeNs }, { limiter }] = [this.#cursor, this.execution]
+      // Each partition allows a smaller share of a caller's limit from now on.
+      limiter.restore(limiter.snapshot && { ...limiter.snapshot, partitions })
+      return { position, timeNs, roster: this.voter.roster, header: inheritedHeaderOf(limiter.snapshot) }
+    },
+    prunerOf: (isGone) => this.actors.prunerOf(isGone),
+    pruneTombstones: (isGone) => this.actors.pruneTombstones(isGone),
   }
 
   #reconfigure(roster: Roster, source: string): EntryResult {

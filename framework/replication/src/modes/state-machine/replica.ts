@@ -14,7 +14,7 @@ import type { CheckpointChanges } from "../../protocol/checkpoint.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
 import type { LogConnectedInput } from "../../protocol/log.ts"
 import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
-import type { ReplicaStatus } from "../../protocol/status.ts"
+import { type ReplicaStatus, type SplitView } from "../../protocol/status.ts"
 import type { SchemaEntryResult } from "./schema-tracker.ts"
 import { restoreReplica } from "./startup.ts"
 import { type AttestationComparison, type CheckpointPolicy, CheckpointTracker } from "./checkpoint-tracker.ts"
@@ -163,6 +163,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       malformed: this.#malformed,
       rateLimits: execution.limiter.status,
       messaging: messaging && (() => messaging.view),
+      split: this.#state.executes ? this.#splitView : undefined,
       stored: () => actors,
       stateDigest: () => (messaging ? digest(actors.digest() + messaging.outbox.digest()) : actors.digest()),
     }
@@ -173,6 +174,20 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (phase._tag !== "ReadingAhead" || phase.record === undefined || !phase.search?.hasReadAll)
       return undefined
     return stuckStatusOf(phase.record, phase.search.ahead)
+  }
+
+  readonly #splitView = (): SplitView => {
+    const { split, splitSeq } = this.#state
+    const releasedUpTo = this.#isExecuting && !this.#mustWithdraw ? (this.#cutover.releasedUpTo ?? -1) : -1
+    return {
+      state: split.state,
+      partitions: split.partitions,
+      ownership: split.ownership,
+      isDrained: split.isDrained,
+      isCommitted: splitSeq <= releasedUpTo && this.#voter.mayVote,
+      finalUpTo: Math.min(releasedUpTo, this.#checkpoints.confirmed),
+      isDurable: this.#checkpoints.durable > 0,
+    }
   }
 
   readonly #quarantine: ReplicaStatus["quarantine"] & {} = (nowMs) =>

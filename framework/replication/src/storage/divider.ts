@@ -1,0 +1,115 @@
+import type { Partition } from "@lockstep/core"
+import type { CheckpointChanges } from "../protocol/checkpoint.ts"
+import type { SplitView } from "../protocol/status.ts"
+import { Division, type DivisionPlan, type Share } from "./division.ts"
+import type { CheckpointTransferSource } from "./transfer-replies.ts"
+
+export type DividerOutput =
+  /** Delete all rows that have been written for children. */
+  | { readonly _tag: "Discard" }
+  /** Add these rows to a child's unfinished checkpoint. They need not be durable. A row without bytes is deleted. */
+  | { readonly _tag: "Write"; readonly child: Partition; readonly rows: CheckpointChanges["rows"] }
+  /** Give each checkpoint its header, and make it the child's, unless the child has a checkpoint by now. */
+  | { readonly _tag: "Complete"; readonly shares: ReadonlyArray<Share> }
+  /** Call `step()` again soon. */
+  | { readonly _tag: "Continue" }
+
+interface DividerOptions extends Pick<DivisionPlan, "parent" | "tags"> {
+  readonly source: CheckpointTransferSource
+  /** The position of the newest checkpoint in `source`, or 0. */
+  readonly storedSeq: number
+  readonly rowsPerStep: number
+}
+
+/**
+ * Decides when one replica derives the children of one of its partitions, and does so. It watches one instance of the
+ * replica protocol, changes nothing in it, and can be discarded at any time.
+ */
+export class Divider {
+  readonly #options: DividerOptions
+  /** The positions of the last checkpoint that the protocol has taken, and of the last one on disk. */
+  #takenSeq: number
+  #storedSeq: number
+  /** The scan needs a stored checkpoint at or after `scansFrom`. */
+  #running: { readonly division: Division; scansFrom: number; hasCaughtUp: boolean } | undefined
+
+  constructor(options: DividerOptions) {
+    this.#options = options
+    this.#takenSeq = this.#storedSeq = options.storedSeq
+  }
+
+  /** The number of partitions for which only the last changes remain to be done. */
+  get preparedFor(): number | undefined {
+    return this.#running?.hasCaughtUp === true ? this.#running.division.plan.to : undefined
+  }
+
+  /** Call it for every `Persist` output of the protocol. */
+  taken(changes: CheckpointChanges): void {
+    this.#takenSeq = changes.seq
+    this.#running?.division.follow(changes)
+  }
+
+  /** Call it for every `Persisted` input of the protocol. */
+  stored(seq: number): void {
+    this.#storedSeq = seq
+  }
+
+  /**
+   * Does a small part of the work. `requested` is the number of partitions that an operator wants to be prepared.
+   * `lacksCheckpoint` tells whether a child of a partition that has divided has no checkpoint on this replica.
+   */
+  step(
+    view: SplitView | undefined,
+    wanted: { readonly requested: number | undefined; readonly lacksCheckpoint: boolean },
+  ): ReadonlyArray<DividerOutput> {
+    const counts = view && countsOf(view, wanted)
+    const plan = this.#running?.division.plan
+    if (plan !== undefined && (plan.from !== counts?.from || plan.to !== counts.to)) {
+      this.#running = undefined
+      return [{ _tag: "Discard" }, { _tag: "Continue" }]
+    }
+    if (view === undefined || counts === undefined) return []
+    if (this.#running !== undefined) return this.#proceed(this.#running, view)
+    const { parent, tags } = this.#options
+    const division = new Division({ parent, tags, ...counts })
+    if (this.#takenSeq === 0) division.skipScan()
+    this.#running = { division, scansFrom: this.#takenSeq, hasCaughtUp: false }
+    return [{ _tag: "Discard" }, { _tag: "Continue" }]
+  }
+
+  #proceed(
+    running: { readonly division: Division; scansFrom: number; hasCaughtUp: boolean },
+    { finalUpTo }: SplitView,
+  ): ReadonlyArray<DividerOutput> {
+    const [{ division }, { source, rowsPerStep }] = [running, this.#options]
+    if (!division.hasScanned) {
+      if (this.#storedSeq < running.scansFrom) return []
+      if (!division.scan(source, this.#storedSeq, rowsPerStep)) running.scansFrom = this.#storedSeq + 1
+      return [...writesOf(division), { _tag: "Continue" }]
+    }
+    if (division.catchUp(rowsPerStep)) return [...writesOf(division), { _tag: "Continue" }]
+    running.hasCaughtUp = true
+    const { handover } = division
+    if (handover === undefined || handover.position > finalUpTo) return []
+    const shares = division.finish(handover)
+    this.#running = undefined
+    return [...writesOf(division), { _tag: "Complete", shares }]
+  }
+}
+
+/** Once pruning has begun, enough replicas have stored each child, and the others fetch it from them. */
+function countsOf(
+  { state: { phase }, partitions }: SplitView,
+  { requested, lacksCheckpoint }: Parameters<Divider["step"]>[1],
+): Pick<DivisionPlan, "from" | "to"> | undefined {
+  if (phase._tag === "Divided") {
+    const { from, to } = phase.attempt
+    return phase.prunedSteps === 0 && lacksCheckpoint ? { from, to } : undefined
+  }
+  const isMultiple = requested !== undefined && requested > partitions && requested % partitions === 0
+  return isMultiple ? { from: partitions, to: requested } : undefined
+}
+
+function writesOf(division: Division): ReadonlyArray<DividerOutput> {
+  return division.takeWrites().map(([child, rows]) => ({ _tag: "Write", child, rows }))
+}
