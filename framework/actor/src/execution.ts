@@ -47,6 +47,8 @@ export interface ExecutionRequest {
   readonly recurringTimersOf?: ((actor: ActorToExecute) => ReadonlyArray<string>) | undefined
   /** Undefined if the group has no outbox. */
   readonly routes?: MessageRoutes | undefined
+  /** Refuses calls to the actors of other partitions. A split changes it between two executions. */
+  readonly ownership?: Ownership | undefined
   /** Finds the existing actors of a class. Without it, calls to `KEYS_METHOD` are refused as unknown. */
   readonly keysOf?: ((type: string) => BucketKeys) | undefined
 }
@@ -121,8 +123,6 @@ export interface ExecutorOptions {
    * exceeds it. The executor then refuses the call.
    */
   readonly throttle?: ((client: string) => RateLimitShare | undefined) | undefined
-  /** Refuses calls to the actors of other partitions. */
-  readonly ownership?: Ownership | undefined
   /** Called before each command. If it returns a promise, the execution waits for that. */
   readonly pause?: () => Promise<void> | undefined
   /** Refuses the methods whose calls have been stuck. */

@@ -300,8 +300,11 @@ export class Executor {
       message === undefined && !isRepeated ? this.#options.throttle?.(execution.client) : undefined
     if (exceeded !== undefined) return refuse(...throttledRefusalFor(execution.client, exceeded))
     const { type, key } = execution.actors[command.actor] as ActorToExecute // the caller checked the index
-    const { ownership } = this.#options
-    const mayBeForeign = ownership !== undefined && loaded.row === undefined && message === undefined
+    const { ownership } = execution
+    const mayBeForeign =
+      ownership !== undefined &&
+      message === undefined &&
+      (loaded.row === undefined || ownership.storesForeignActors)
     if (mayBeForeign && command.member !== KEYS_METHOD.name && ownership.isForeign({ type, key }))
       return refuse(...ownership.refusalFor(execution.client))
     const stuck = this.#options.gate?.admit(type, key, command.member) ?? loaded.stuck

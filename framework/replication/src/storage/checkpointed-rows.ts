@@ -8,6 +8,7 @@ import {
 } from "@lockstep/actor"
 import {
   type Digest,
+  invariant,
   Malformed,
   ApproximateLruCache,
   type SessionId,
@@ -20,9 +21,11 @@ import {
   COMMANDS_BETWEEN_CHECKPOINTS_MAX,
   CHECKPOINT_ROWS_PER_STEP,
   type CheckpointChanges,
+  type CheckpointIndex,
   LOW_MEMORY_SPEEDUP,
 } from "../protocol/checkpoint.ts"
 import type { ReplicaOptions } from "../protocol/mode.ts"
+import { SPLIT_ROW_ID } from "../split/state.ts"
 import { parseActorRow, damagedRowError, isActorRowId, parseSessionRowId } from "./row.ts"
 import { DirtyRows, unlessDeleted } from "./dirty-rows.ts"
 import { IncrementalCheckpoint } from "./incremental-checkpoint.ts"
@@ -63,7 +66,7 @@ export class CheckpointedRows {
   wantsCheckpoint = false
   readonly #options: ReplicaOptions
   readonly #every: number
-  readonly #tree = new StateTree()
+  #tree = new StateTree()
   readonly #rows = new DirtyRows()
   readonly #tombstones = new TombstoneIndex()
   readonly #keys: KeyIndex
@@ -135,8 +138,11 @@ export class CheckpointedRows {
    */
   restore(checkpoint: Checkpoint, root: Digest): ReadonlyMap<SessionId, Uint8Array> {
     const sessions = new Map<SessionId, Uint8Array>()
+    const { index } = checkpoint
+    if (index !== undefined) this.#adopt(index)
     for (const [id, bytes] of checkpoint.rows) {
-      this.#tree.set(id, bytes)
+      if (index === undefined) this.#tree.set(id, bytes)
+      if (id === SPLIT_ROW_ID) continue
       const row = parseActorRow(id, bytes)
       if (row === undefined) sessions.set(parseSessionRowId(id), bytes)
       else {
@@ -150,6 +156,15 @@ export class CheckpointedRows {
       throw new Malformed("the checkpoint's rows do not match the digest in its header")
     this.#tree.takeChanges()
     return sessions
+  }
+
+  #adopt({ tree, actorCounts }: CheckpointIndex): void {
+    invariant(this.#options.shelf !== undefined, "an actor that is not restored can be read from disk")
+    this.#tree = tree
+    for (const [type, count] of actorCounts) {
+      this.#types.add(type)
+      this.#actors += count
+    }
   }
 
   /** Records the journal and log positions covered by the checkpoint that the replica starts from. */
@@ -193,6 +208,11 @@ export class CheckpointedRows {
   /** Returns the ids of up to `countMax` committed tombstones that have expired. The caller deletes them. */
   expiredTombstones(nowMs: number, countMax?: number): ReadonlyArray<string> {
     return this.#tombstones.expired(nowMs, countMax)
+  }
+
+  /** Returns the ids of all committed tombstones. */
+  tombstones(): Iterable<string> {
+    return this.#tombstones.ids()
   }
 
   /** Whether an actor's committed row exists and is no tombstone. `dirty` is its value in memory, if any. */

@@ -22,6 +22,9 @@ export const WireFormatByte = {
   PrimaryBackupExtendedRecord: 0x54,
   PrimaryBackupCheckpointWithOutbox: 0x54,
   PrimaryBackupRecordWithDeltas: 0x55,
+  /** A record that changes the row `split`, and a checkpoint that has that row. */
+  PrimaryBackupSplitRecord: 0x56,
+  PrimaryBackupCheckpointWithSplit: 0x55,
 
   /** Format byte of client requests and their replies in the multi-master mode. */
   MultiMasterCall: 0x57,

@@ -14,7 +14,6 @@ import {
   LEGACY_SEMANTICS_VERSION,
   type Partition,
   type ReplicaId,
-  Ownership,
 } from "@lockstep/core"
 import { type Connection, type Environment, foundersOf, type GroupDescriptor } from "@lockstep/nats"
 import {
@@ -301,7 +300,6 @@ export class ReplicaComponents {
       definitions,
       callers: this.callers,
       gate: this.watch,
-      ownership: Ownership.of(partition, this.#setup.group),
       pause: pauseIfTurnIsLong,
       throttle: this.limiter?.throttle,
       clock: this.#setup.ahead?.now ?? Date.now,

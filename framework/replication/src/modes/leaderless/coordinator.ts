@@ -6,6 +6,7 @@ import {
   ApproximateLruCache,
   type ReplicaId,
   ownBytes,
+  Ownership,
 } from "@lockstep/core"
 import type { Dot, WriterId } from "../../crdt/version.ts"
 import { ActorLocks } from "../../replica/actor-locks.ts"
@@ -188,6 +189,7 @@ export class Coordinator {
       kind,
       keysOf: job.listed?.keysOf,
       outdated: this.#state.capabilities.outdated,
+      ownership: Ownership.of(this.#state.options.partition, this.#state.options),
     }
     this.#state.emit({
       _tag: "Execute",

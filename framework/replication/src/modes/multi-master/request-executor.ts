@@ -1,5 +1,12 @@
 import type { ExecutionResult } from "@lockstep/actor"
-import { type Batch, type ClientId, encodeVote, invariant, ApproximateLruCache } from "@lockstep/core"
+import {
+  type Batch,
+  type ClientId,
+  encodeVote,
+  invariant,
+  ApproximateLruCache,
+  Ownership,
+} from "@lockstep/core"
 import { encode } from "@lockstep/core/codec"
 import type { HybridClock } from "../../crdt/clock.ts"
 import { VersionVector } from "../../crdt/version.ts"
@@ -302,6 +309,7 @@ export class RequestExecutor {
             writer,
             keysOf,
             outdated,
+            ownership: Ownership.of(options.partition, options),
           },
         })
       },

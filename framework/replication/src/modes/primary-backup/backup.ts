@@ -247,7 +247,7 @@ export class Backup {
           actors: rows,
           commands,
           room,
-          keysOf: store.keysOf,
+          ...store.ownActors(),
         }
         emit({ _tag: "Execute", execution: { ...execution, kind: "query" } })
       },
@@ -262,7 +262,9 @@ export class Backup {
 
   /** A removed replica also stands until a primary drops it from the in-sync set: it may hold writes that others lack. */
   get #mayStand(): boolean {
-    const { terms, identity } = this.#state
+    const { terms, identity, store, options } = this.#state
+    // The child of a split has no state until it has derived or fetched a checkpoint.
+    if (options.partition >= store.storedSplit.tracker.partitions) return false
     return terms.current.inSync.some(({ replica }) => replica === identity.replica) && !this.hasLostWrites
   }
 

@@ -138,12 +138,13 @@ export class Lease {
   }
 
   /**
-   * Returns the highest record position that the primary may acknowledge to clients. Three limits apply.
+   * Returns the highest record position that the primary may acknowledge to clients. Four limits apply.
    *
    * First, enough members of the current in-sync set must have persisted the record. Second, the primary may
    * have proposed new in-sync sets in lease renewals that it has not yet read back from the log. Those sets
    * may already be in effect, so enough members of each set must have persisted the record too. Third, with
    * asynchronous replication, the position cannot exceed the limit (`horizon`) that the log records.
+   * Fourth, a split record waits until no election can undo it.
    */
   acknowledged(): number {
     const { store, terms, options, rules } = this.#state
@@ -164,7 +165,17 @@ export class Lease {
     // number
     const shown = { inSync, acknowledgements: Math.max(needed, terms.acknowledgementsFor(inSync.length)) }
     const positions = [shown, ...this.#proposals].map((rule) => acknowledgedPosition(rule, held))
-    return Math.max(store.committed, Math.min(bound, ...positions))
+    return Math.max(store.committed, Math.min(bound, this.#splitBound, ...positions))
+  }
+
+  /** Whether a split record could be committed now. */
+  get mayCommitSplit(): boolean {
+    return this.#inSync.mayCommitSplit
+  }
+
+  /** Whether every in-sync replica and a majority of the voters have stored the state that this term began with. */
+  get isStartDurable(): boolean {
+    return Math.min(this.#heldByInSync, this.#heldByMajority) >= this.#state.terms.current.start
   }
 
   /**
@@ -238,6 +249,39 @@ export class Lease {
       const { isLeaving = false, lastMessageAtMs = this.#sinceMs } = followers.get(voter) ?? {}
       return !isLeaving && nowMs - lastMessageAtMs <= 2 * rules.backupTimeoutMs
     })
+  }
+
+  /**
+   * The position before the first split record that an election could undo. Every replica that may be elected needs
+   * the record. An unclean election chooses the most advanced survivor, so it also needs a majority of the voters.
+   */
+  get #splitBound(): number {
+    const { store, rules } = this.#state
+    const { uncommitted } = store.storedSplit
+    if (uncommitted.length === 0) return Infinity
+    const byMajority = rules.replication === "asynchronous" ? this.#heldByMajority : Infinity
+    const final = Math.min(this.#heldByInSync, byMajority)
+    return (uncommitted.find((position) => position > final) ?? Infinity) - 1
+  }
+
+  /** The last position that every replica has persisted that is in sync, or will be once a renewal takes effect. */
+  get #heldByInSync(): number {
+    const { store, terms, options } = this.#state
+    const backups = [terms.current, ...this.#proposals]
+      .flatMap(({ inSync }) => inSync)
+      .filter(({ replica }) => replica !== options.replica)
+    return Math.min(store.durable, ...backups.map((backup) => durablePositionOf(this.#followers.get(backup))))
+  }
+
+  get #heldByMajority(): number {
+    const { store, terms, options } = this.#state
+    const followers = [...this.#followers.all]
+    const positions = terms.roster.voters.map((voter) =>
+      voter === options.replica
+        ? store.durable
+        : durablePositionOf(followers.find(({ identity }) => identity.replica === voter)),
+    )
+    return positions.toSorted((a, b) => b - a)[Math.floor(positions.length / 2)] ?? 0
   }
 
   get #mostUpToDateBackup(): ReplicaId | undefined {

@@ -40,7 +40,13 @@ export interface MessagingHost {
   /** Whether the primary holds its lease, has committed all inherited records, and accepts new work. */
   isServing(): boolean
   readonly fateOf: (process: Incarnation) => ProcessFate
-  execute(execution: Omit<ExecutionRequest, "token">, then: (executed: ExecutionResult) => void): void
+  /** Whether handlers of this kind wait for a split. */
+  isPaused(kind: { readonly isAsync: boolean }): boolean
+  execute(
+    execution: Omit<ExecutionRequest, "token">,
+    kind: { readonly isAsync: boolean },
+    then: (executed: ExecutionResult) => void,
+  ): void
   /** Creates a record that belongs to no client's batch. */
   record(rows: ReadonlyArray<ChangedRow>): void
 }
@@ -75,6 +81,8 @@ export class PrimaryMessaging {
   #firedPosition = 0
   /** The last record with the relay's proposals. Further ones wait for its commit, and share a record. */
   #proposedPosition = 0
+  /** Whether the next step is due because of held messages. The child of a split may begin with some. */
+  #hasInheritedHeld: boolean
   #asyncHandlers = 0
   #uncommittedMessages = 0
   /** The last suspect that was counted or started, until that has ended. */
@@ -97,6 +105,7 @@ export class PrimaryMessaging {
     this.relay = new Relay(outbox, state.options.replica)
     this.#attempts = new HandlerAttempts(outbox, state.identity, host.fateOf)
     this.#mailboxes = new Mailboxes(outbox, host.locks, state.options.definitions, this.#attempts)
+    this.#hasInheritedHeld = [...outbox.held()].length > 0
     this.#awaitCommit({ position: state.store.history.last, letters: [], handled: 0 })
   }
 
@@ -133,6 +142,11 @@ export class PrimaryMessaging {
     return this.#seal(0)
   }
 
+  /** Sends the messages that a split has released. Returns the outbox rows, which must end the split record. */
+  recordSplit(): ReadonlyArray<ChangedRow> {
+    return this.#seal(0)
+  }
+
   /** Starts whatever is due. Call it after every input. */
   poll(): void {
     const isActive = this.#host.isServing() && this.#unsupported === undefined
@@ -141,10 +155,12 @@ export class PrimaryMessaging {
     const { lease } = this.#host
     const room = isActive ? UNCOMMITTED_MESSAGES_MAX - this.#uncommittedMessages : 0
     // An asynchronous handler could delay a hand-over, so it is left to the successor.
-    const asyncRoom = lease.isLeaving ? 0 : Math.min(room, ASYNC_HANDLERS_MAX - this.#asyncHandlers)
+    const isAsyncPaused = lease.isLeaving || this.#host.isPaused({ isAsync: true })
+    const syncRoom = this.#host.isPaused({ isAsync: false }) ? 0 : room
+    const asyncRoom = isAsyncPaused ? 0 : Math.min(room, ASYNC_HANDLERS_MAX - this.#asyncHandlers)
     const { nowMs } = this.#state
     const suspect = nowMs - (this.#suspect?.sinceMs ?? -Infinity) < ALONE_MS_MAX ? 0 : Math.min(asyncRoom, 1)
-    for (const run of this.#mailboxes.take({ sync: room, async: asyncRoom, suspect })) {
+    for (const run of this.#mailboxes.take({ sync: syncRoom, async: asyncRoom, suspect })) {
       if (run.kind === "suspect") this.#suspect = { run, sinceMs: nowMs }
       if (this.#needsCount(run)) this.#count(run)
       else this.#execute(run)
@@ -190,7 +206,9 @@ export class PrimaryMessaging {
       propose: (entry) => void proposals.push(entry),
     })
     const firesTimers = this.#timerDelayMs === 0
-    if (firesTimers || wallMs >= outbox.expiryDueMs || proposals.length + this.#changes.length > 0) {
+    const isDue = firesTimers || wallMs >= outbox.expiryDueMs || this.#hasInheritedHeld
+    if (isDue || proposals.length + this.#changes.length > 0) {
+      this.#hasInheritedHeld = false
       outbox.begin(wallMs)
       for (const entry of this.#changes.splice(0)) outbox.applyOperatorEntry(entry)
       if (firesTimers) outbox.fireTimers(this.#roomForTimersOf)
@@ -254,7 +272,8 @@ export class PrimaryMessaging {
     })
     const { routes } = this.#outbox
     const batch = { client: HANDLER_CLIENT, session: 0, number: 0, room: BATCH_OUTCOME_BYTES_MAX }
-    this.#host.execute({ ...batch, actors, commands, routes, kind: "command" }, (executed) => {
+    const execution = { ...batch, actors, commands, routes, kind: "command" } as const
+    this.#host.execute(execution, { isAsync: running > 0 }, (executed) => {
       this.#asyncHandlers -= running
       this.#host.lease.executing -= running
       this.#complete(run, executed, startedMs)

@@ -4,7 +4,15 @@ import type { Incarnation } from "./term-entry.ts"
 import type { TermTracker } from "./term-tracker.ts"
 
 /** A feature whose records, messages or log entries not every replica process can use. */
-type RecordFeature = "deletion" | "errors" | "messaging" | "attempts" | "deltas" | "grants" | "unclean"
+type RecordFeature =
+  | "deletion"
+  | "errors"
+  | "messaging"
+  | "attempts"
+  | "deltas"
+  | "grants"
+  | "unclean"
+  | "splits"
 
 /**
  * A process announces its features with these letters, after a `+` at the end of its incarnation id. Earlier
@@ -18,12 +26,13 @@ const LETTERS: Readonly<Record<RecordFeature, string>> = {
   deltas: "c",
   grants: "g",
   unclean: "u",
+  splits: "s",
 }
 
 /** Returns the incarnation id of a process with these classes. `id` is the process's random id. */
 export function incarnationIdOf(id: string, definitions: ReadonlyMap<string, ActorDefinition>): string {
-  const { deletion, errors, messaging, attempts, deltas, grants, unclean } = LETTERS
-  return `${id}+${deletion}${errors}${usesMessaging(definitions) ? messaging + attempts : ""}${deltas}${grants}${unclean}`
+  const { deletion, errors, messaging, attempts, deltas, grants, unclean, splits } = LETTERS
+  return `${id}+${deletion}${errors}${usesMessaging(definitions) ? messaging + attempts : ""}${deltas}${grants}${unclean}${splits}`
 }
 
 /** Tracks which features the other replicas have announced, so that a primary leaves none of them behind. */

@@ -1,4 +1,10 @@
-import { type ExecutionResult, isSampled, KEYS_METHOD, TRACEPARENT_LENGTH } from "@lockstep/actor"
+import {
+  type ExecutionRequest,
+  type ExecutionResult,
+  isSampled,
+  KEYS_METHOD,
+  TRACEPARENT_LENGTH,
+} from "@lockstep/actor"
 import {
   type Batch,
   type ClientId,
@@ -28,6 +34,7 @@ import type { ClientRequest, Reply } from "./request.ts"
 import { Lease } from "./lease.ts"
 import {
   REFUSAL_DEADLINE_EXPIRED_IN_QUEUE,
+  interruptedResultOf,
   PRIMARY_BUSY,
   REFUSAL_NOT_STARTED_BY_DEADLINE,
   type BatchRefusal,
@@ -48,6 +55,7 @@ import {
   prepareBatchForExecution,
 } from "../../replica/prepared-batch.ts"
 import type { ChangedRow } from "../../storage/changed-row.ts"
+import { PrimarySplits, type SplitsHost } from "./splits.ts"
 import { isSameIncarnation } from "./term-tracker.ts"
 
 /** Maximum number of batches that are executing or waiting for actor locks. */
@@ -86,6 +94,7 @@ export class Primary {
   readonly term: number
   /** Undefined unless a class has `messaging: true`. */
   readonly messaging: PrimaryMessaging | undefined
+  readonly splits: PrimarySplits
   readonly #state: ReplicaState
   readonly #followers: BackupProgressTracker
   readonly #lease: Lease
@@ -105,6 +114,8 @@ export class Primary {
    * (client, session, number).
    */
   readonly #waiting = new Map<string, () => void>()
+  /** For each batch that has its locks and waits for a split, a function that tries to start it. Keyed by token. */
+  readonly #deferred = new Map<number, () => void>()
   /** Batch keys of the running asynchronous queries. */
   readonly #reading = new Set<string>()
   #reads: Array<PendingRead> = []
@@ -135,6 +146,7 @@ export class Primary {
       this.#inFlight.set(batchKeyOfRecord(record), { batch: EMPTY_BATCH, position: at })
     }
     const { outbox } = state.store.storedOutbox
+    this.splits = new PrimarySplits(state, this.#splitsHost())
     this.messaging = outbox && new PrimaryMessaging(state, outbox, this.#messagingHost())
     this.#followers.announce(this.#peers)
     this.tick()
@@ -152,6 +164,11 @@ export class Primary {
 
   get margin(): number {
     return this.#lease.margin
+  }
+
+  /** Whether the state that this term began with survives the loss of any minority of the voters. */
+  get isStartDurable(): boolean {
+    return this.#isFresh && this.#lease.isStartDurable
   }
 
   get hasSuccessor(): boolean {
@@ -205,7 +222,19 @@ export class Primary {
   executed(executed: ExecutionResult): void {
     const then = this.#executing.get(executed.token)
     this.#executing.delete(executed.token)
+    this.splits.ended(executed.token)
     then?.(executed)
+  }
+
+  /** Starts whatever is due. Call it after every input. */
+  poll(): void {
+    this.splits.poll()
+    if (this.#deferred.size > 0 && !this.splits.isPaused({ isAsync: true })) {
+      const deferred = [...this.#deferred.values()]
+      this.#deferred.clear()
+      for (const begin of deferred) begin()
+    }
+    this.messaging?.poll()
   }
 
   handleAcknowledgement(from: ReplicaId, message: Acknowledgement): void {
@@ -319,12 +348,29 @@ export class Primary {
         return this.#followers.get(process) === undefined ? "ended" : "alive"
       },
       record: (rows) => this.#recordInternally(rows),
-      execute: (execution, then) => {
+      isPaused: (kind) => this.splits.isPaused(kind),
+      execute: (execution, kind, then) => {
         const token = ++this.#state.executions
         this.#executing.set(token, then)
-        this.#state.emit({ _tag: "Execute", execution: { ...execution, token } })
+        this.#start({ ...execution, token }, kind)
       },
     }
+  }
+
+  #splitsHost(): SplitsHost {
+    const { store } = this.#state
+    return {
+      isServing: () => this.#isFresh && !this.#lease.isEnding && this.#lease.mayCommitSplit,
+      interrupt: (execution) => this.executed(interruptedResultOf(execution)),
+      sealOutbox: () => this.messaging?.recordSplit() ?? [],
+      record: (change) =>
+        this.#record(internalRecord({ position: store.history.last + 1, term: this.term, ...change })),
+    }
+  }
+
+  #start(execution: ExecutionRequest, kind: { readonly isAsync: boolean }): void {
+    this.splits.started(execution, kind)
+    this.#state.emit({ _tag: "Execute", execution })
   }
 
   get #peers(): ReadonlyArray<ReplicaId> {
@@ -482,41 +528,40 @@ export class Primary {
       then(executed, prepared, startedMs)
       lock?.end()
     })
-    lock = this.#locks.add({
-      actors,
-      begin: () => {
-        hasBegun = true
-        if (lock !== undefined) this.#waiting.delete(batchKeyOf(batch))
-        if (isLongQuery) this.#reading.add(batchKeyOf(batch))
-        const { store, capabilities, emit } = this.#state
-        startedMs = this.#state.wallMs
-        const rows = actors.map(({ type, key, id }) => ({ type, key, id, row: store.row(id, "all") }))
-        const room = store.outcomeBytesMax(batch, kind)
-        const { keysOf } = store
-        const outdated = capabilities.lacking("deletion")
-        const execution = {
-          token,
-          client,
-          session,
-          number,
-          actors: rows,
-          commands,
-          room,
-          kind,
-          keysOf,
-          outdated,
-          storesUnmarkedErrors: capabilities.lacking("errors").length > 0,
-        }
-        const scope = kind === "command" ? this.messaging?.executionScope() : undefined
-        emit({ _tag: "Execute", execution: scope === undefined ? execution : { ...execution, ...scope } })
-      },
-    })
+    const begin = (): void => {
+      if (this.splits.defers({ actors, isAsync })) return void this.#deferred.set(token, begin)
+      hasBegun = true
+      if (lock !== undefined) this.#waiting.delete(batchKeyOf(batch))
+      if (isLongQuery) this.#reading.add(batchKeyOf(batch))
+      const { store, capabilities } = this.#state
+      startedMs = this.#state.wallMs
+      const rows = actors.map(({ type, key, id }) => ({ type, key, id, row: store.row(id, "all") }))
+      const room = store.outcomeBytesMax(batch, kind)
+      const outdated = capabilities.lacking("deletion")
+      const execution = {
+        token,
+        client,
+        session,
+        number,
+        actors: rows,
+        commands,
+        room,
+        kind,
+        ...store.ownActors(),
+        outdated,
+        storesUnmarkedErrors: capabilities.lacking("errors").length > 0,
+      }
+      const scope = kind === "command" ? this.messaging?.executionScope() : undefined
+      this.#start(scope === undefined ? execution : { ...execution, ...scope }, { isAsync })
+    }
+    lock = this.#locks.add({ actors, begin })
     if (hasBegun) return
     const mine = lock
     this.#waiting.set(batchKeyOf(batch), () => {
       this.#waiting.delete(batchKeyOf(batch))
       this.#inFlight.delete(batchKeyOf(batch))
       this.#executing.delete(token)
+      this.#deferred.delete(token)
       if (isAsync) this.#lease.executing--
       mine.end()
       this.#advance()
@@ -528,6 +573,7 @@ export class Primary {
     const bytes = encodeRecord(this.#shipsDeltas ? store.withDeltas(record) : record)
     emit(store.append([{ record, bytes }]))
     store.exposeUncommitted(record)
+    this.splits.recorded()
     this.#followers.recorded(record)
     this.#followers.ship(store.committed, this.#isFresh)
     this.#advance()
@@ -544,6 +590,8 @@ export class Primary {
   #advance(): void {
     const { store } = this.#state
     for (const { record, answer } of store.commit(this.#lease.acknowledged())) {
+      // A backup derives the children only once it knows of the commit.
+      if (record.split !== undefined) this.#followers.sendHeartbeats(store.committed, this.#isFresh)
       if (isInternalRecord(record)) continue
       this.#inFlight.delete(batchKeyOfRecord(record))
       if (this.#lease.isDegraded) this.#state.degradedCommands += record.count

@@ -41,10 +41,14 @@ export interface JournalRecord {
   readonly rows: ReadonlyArray<ChangedRow>
   /** Further changed actors. Their bytes are deltas against their rows as of the preceding record. */
   readonly deltas?: ReadonlyArray<ChangedRow>
+  /** The partition's new row about splits. Only an internal record without deltas has one. */
+  readonly split?: Buffer
 }
 
 /** Creates a record that belongs to no session, such as the result of a message's handler. */
-export function internalRecord(change: Pick<JournalRecord, "position" | "term" | "rows">): JournalRecord {
+export function internalRecord(
+  change: Pick<JournalRecord, "position" | "term" | "rows" | "split">,
+): JournalRecord {
   return { ...NO_BATCH, ...change }
 }
 
@@ -93,7 +97,13 @@ const deltaCodec = versionedStruct(WireFormatByte.PrimaryBackupRecordWithDeltas,
   deltas: changedRowsCodec,
 })
 
+const splitCodec = versionedStruct(WireFormatByte.PrimaryBackupSplitRecord, "record", {
+  ...fields,
+  split: buffer,
+})
+
 export function encodeRecord(record: JournalRecord): Buffer {
+  if (record.split !== undefined) return encode(splitCodec, { ...record, split: record.split })
   if (record.deltas !== undefined) return encode(deltaCodec, { ...record, deltas: record.deltas })
   return encode(isInternalRecord(record) || record.rows.some(isExtendedRow) ? extendedCodec : codec, record)
 }
@@ -105,6 +115,7 @@ function isExtendedRow({ type, bytes }: ChangedRow): boolean {
 /** Decodes a record. Throws `Malformed` if the bytes are invalid. */
 export function decodeRecord(bytes: Uint8Array): JournalRecord {
   if (hasDeltas(bytes)) return decode(deltaCodec, bytes)
+  if (bytes[0] === WireFormatByte.PrimaryBackupSplitRecord) return decode(splitCodec, bytes)
   return decode(bytes[0] === WireFormatByte.PrimaryBackupExtendedRecord ? extendedCodec : codec, bytes)
 }
 

@@ -1,3 +1,6 @@
+import { type ExecutionRequest, type ExecutionResult, unexecutedOutcome } from "@lockstep/actor"
+import { ByteWriter, downgradeOutcomeForOldClient, writeRefusedOutcome } from "@lockstep/core"
+
 /** Number of recent refusals that are remembered. */
 const REFUSED_MAX = 4096
 
@@ -27,6 +30,24 @@ export const ALREADY_REFUSED: BatchRefusal = {
   reason: "Overloaded",
   detail: "The client resent a request that the primary had already refused",
 }
+
+/**
+ * Returns the result of an execution that a split no longer waits for. A call fails for good, because its I/O may have
+ * happened. A message stays in the inbox, and its handler runs again.
+ */
+export function interruptedResultOf({ token, client, commands }: ExecutionRequest): ExecutionResult {
+  const writer = new ByteWriter(256)
+  for (const { message } of commands) {
+    const start = writer.length
+    if (message !== undefined) writeRefusedOutcome(writer, "Postponed", "")
+    else writer.raw(unexecutedOutcome("Interrupted", INTERRUPTED_BY_SPLIT))
+    downgradeOutcomeForOldClient(writer, start, client)
+  }
+  return { token, outcomes: writer.take(), rows: [] }
+}
+
+const INTERRUPTED_BY_SPLIT =
+  "the call was still running when a split moved its actor to a new partition. Its changes were not kept, but its I/O may have happened"
 
 /**
  * Remembers which batches the primary has recently refused, so that the primary also refuses a delayed

@@ -32,6 +32,7 @@ import {
   termStatus,
   supportedSchemaOf,
   rosterRoleOf,
+  splitViewOf,
 } from "./term-status.ts"
 import { sendReply } from "./reply.ts"
 import { ClientRequest } from "./request.ts"
@@ -149,6 +150,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       malformed: this.#malformed,
       term: termStatus(this.#state, this.#role, backup?.offer),
       messaging: outbox && (() => messagingViewOf(this.#state, this.#role, outbox)),
+      split: () => splitViewOf(this.#state, this.#role),
       stored: () => ({
         read: (type, key) => this.#store.row(actorRowId(type, key), "committed"),
         keysOf: this.#store.keysOf,
@@ -194,7 +196,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
 
   #finishStep(): void {
     if (!this.#canReadOutbox) return this.#halt("wrong-build", NEEDS_MESSAGING)
-    if (this.#role instanceof Primary) this.#role.messaging?.poll()
+    if (this.#role instanceof Primary) this.#role.poll()
     this.#checkpoint()
   }
 
@@ -321,8 +323,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     this.#termChanged(change, { before, cause })
   }
 
-  /** Only the primary applies an operator's change to the outbox. The backups receive the result in a record. */
+  /** Only the primary applies an operator's change to the outbox, or step of a split. The backups receive a record. */
   #applyOtherEntry({ source }: Entry, envelope: TermEntry | undefined): void {
+    if (envelope?._tag === "Split")
+      return this.#role instanceof Primary ? this.#role.splits.handleCommand(envelope.command) : undefined
     const change = envelope?._tag === "Messaging" && source === OPERATOR_SOURCE ? envelope.entry : undefined
     if (change?._tag !== "Change") this.#malformed++
     else if (this.#role instanceof Primary) this.#role.messaging?.handleChange(change)

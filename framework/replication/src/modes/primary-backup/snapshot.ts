@@ -16,6 +16,8 @@ export interface Snapshot {
   readonly root: Digest
   /** Whether the rows include those of an outbox. An earlier version of Lockstep refuses such a checkpoint. */
   readonly hasOutbox?: boolean | undefined
+  /** Whether the rows include the row about splits. Such a header leaves open whether they include an outbox. */
+  readonly hasSplit?: boolean | undefined
 }
 
 const fields = {
@@ -34,6 +36,11 @@ const beforeRootWithOutbox = versionedStruct(
   "checkpoint",
   fields,
 )
+const beforeRootWithSplit = versionedStruct(
+  WireFormatByte.PrimaryBackupCheckpointWithSplit,
+  "checkpoint",
+  fields,
+)
 
 export function encodeSnapshot(snapshot: Snapshot, terms: TermTracker): Buffer {
   return prepareCheckpointHeader(snapshot, terms)(snapshot.root)
@@ -47,7 +54,7 @@ export function prepareCheckpointHeader(
   snapshot: Omit<Snapshot, "root">,
   terms: TermTracker,
 ): (root: Digest) => Buffer {
-  const before = encode(snapshot.hasOutbox === true ? beforeRootWithOutbox : beforeRoot, snapshot)
+  const before = encode(codecOf(snapshot), snapshot)
   const after = new ByteWriter()
   terms.encode(after)
   return (root) => Buffer.concat([before, encode(hexDigest, root), after.view()])
@@ -60,10 +67,17 @@ export function prepareCheckpointHeader(
 export function decodeSnapshot(bytes: Uint8Array, terms?: TermTracker): Snapshot {
   const reader = new ByteReader(bytes)
   const hasOutbox = bytes[0] === WireFormatByte.PrimaryBackupCheckpointWithOutbox
-  const first = hasOutbox ? { ...beforeRootWithOutbox.read(reader), hasOutbox } : beforeRoot.read(reader)
-  const snapshot = { ...first, root: hexDigest.read(reader) }
+  const hasSplit = bytes[0] === WireFormatByte.PrimaryBackupCheckpointWithSplit
+  const contents = { ...(hasOutbox && { hasOutbox }), ...(hasSplit && { hasSplit }) }
+  const snapshot = { ...codecOf(contents).read(reader), ...contents, root: hexDigest.read(reader) }
   if (terms === undefined) return snapshot
   terms.restore(reader)
   reader.end()
   return snapshot
+}
+
+/** Chooses the oldest format whose readers can load the rows. */
+function codecOf({ hasOutbox, hasSplit }: Pick<Snapshot, "hasOutbox" | "hasSplit">): typeof beforeRoot {
+  if (hasSplit === true) return beforeRootWithSplit
+  return hasOutbox === true ? beforeRootWithOutbox : beforeRoot
 }

@@ -1,4 +1,4 @@
-import { type BucketKeys, DELETED_ROW, isTombstone, KeyIndex } from "@lockstep/actor"
+import { type BucketKeys, DELETED_ROW, type ExecutionRequest, isTombstone, KeyIndex } from "@lockstep/actor"
 import {
   type BatchDeduplicationResult,
   type StoredBatchResult,
@@ -15,6 +15,7 @@ import { type CheckpointedPositions, CheckpointedRows } from "../../storage/chec
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
 import type { StoredActors } from "../../protocol/inspection.ts"
 import type { LogCursorPosition } from "../../protocol/log.ts"
+import { SPLIT_ROW_ID } from "../../split/state.ts"
 import type { ChangedRow } from "../../storage/changed-row.ts"
 import { unlessDeleted } from "../../storage/dirty-rows.ts"
 import { actorRowId, parseActorRow, sessionRowId } from "../../storage/row.ts"
@@ -23,6 +24,7 @@ import { decodeRecord, hasDeltas, isInternalRecord, type JournalRecord } from ".
 import { applyDelta, createDelta } from "./row-delta.ts"
 import { decodeSnapshot, prepareCheckpointHeader } from "./snapshot.ts"
 import { isOutboxRow, StoredOutbox } from "./stored-outbox.ts"
+import { StoredSplit } from "./stored-split.ts"
 import type { TermTracker } from "./term-tracker.ts"
 
 /**
@@ -32,9 +34,11 @@ import type { TermTracker } from "./term-tracker.ts"
  */
 export class ReplicaStore {
   readonly storedOutbox: StoredOutbox
+  readonly storedSplit: StoredSplit
   /** Finds the keys of a class's committed actors. */
   readonly keysOf = (type: string): BucketKeys => this.#rows.keysOf(type)
   readonly types = (): Iterable<string> => this.#rows.types()
+  readonly tombstones = (): Iterable<string> => this.#rows.tombstones()
 
   /**
    * Returns the actors as of the last record. A replica that has just started knows only its checkpoint to be
@@ -73,6 +77,7 @@ export class ReplicaStore {
   constructor(options: ReplicaOptions) {
     this.#options = options
     this.storedOutbox = new StoredOutbox(options)
+    this.storedSplit = new StoredSplit(options, this.storedOutbox.outbox)
     this.#sessions = new SessionTable(options.sessionLimits)
     this.#rows = new CheckpointedRows(options)
     if (options.shelf !== undefined) this.#sessions.trackChanges()
@@ -137,8 +142,8 @@ export class ReplicaStore {
   restore(checkpoint: Checkpoint | undefined, terms: TermTracker): LogCursorPosition | undefined {
     const snapshot = checkpoint && decodeSnapshot(checkpoint.header, terms)
     if (checkpoint !== undefined && snapshot !== undefined) {
-      const rows = this.storedOutbox.restoring(checkpoint.rows)
-      this.#sessions.restore(this.#rows.restore({ header: checkpoint.header, rows }, snapshot.root))
+      const rows = this.storedSplit.restoring(this.storedOutbox.restoring(checkpoint.rows))
+      this.#sessions.restore(this.#rows.restore({ ...checkpoint, rows }, snapshot.root))
     }
     const start = snapshot?.position ?? 0
     this.#history = new RecordHistory(start, snapshot?.spans)
@@ -160,7 +165,7 @@ export class ReplicaStore {
   withDeltas(record: JournalRecord): JournalRecord {
     const { deltaRowBytesMin = DELTA_ROW_BYTES_MIN } = this.#options
     const isLarge = (row: ChangedRow): boolean => row.bytes.length >= deltaRowBytesMin && !isOutboxRow(row)
-    if (!record.rows.some(isLarge)) return record
+    if (record.split !== undefined || !record.rows.some(isLarge)) return record
     const rows: Array<ChangedRow> = []
     const deltas: Array<ChangedRow> = []
     for (const row of record.rows) {
@@ -202,6 +207,7 @@ export class ReplicaStore {
   truncate(position: number): ReplicaOutput {
     invariant(position >= this.#committed, "committed records must not be truncated")
     this.#history.truncate(position)
+    this.storedSplit.truncated(position)
     this.#lastDelta = Math.min(this.#lastDelta, position)
     return this.#journal(position + 1, [])
   }
@@ -217,6 +223,7 @@ export class ReplicaStore {
     for (const row of wholeRowsOf(record, (id) => this.row(id, "all")))
       if (!isOutboxRow(row)) this.#rows.setUncommitted(row.id, row.bytes, record.position)
     this.storedOutbox.follow(record)
+    this.storedSplit.follow(record)
   }
 
   /** Hides the rows of all uncommitted records from later executions. */
@@ -225,6 +232,7 @@ export class ReplicaStore {
     for (let at = this.#history.last; at > this.#committed; at--)
       this.storedOutbox.revert(this.#history.at(at)?.rows ?? [], (id) => this.#rows.get(id))
     this.storedOutbox.position = this.#committed
+    this.storedSplit.revert(this.#committed)
   }
 
   /**
@@ -252,6 +260,7 @@ export class ReplicaStore {
       } else if (!isInternalRecord(record)) this.#sessions.open(record.session, record.client)
       for (const row of rows) this.#commitRow(row, record.position)
       this.storedOutbox.follow(record)
+      if (record.split !== undefined) this.#commitSplit(record, record.split)
       yield { record, answer }
     }
   }
@@ -279,8 +288,19 @@ export class ReplicaStore {
     return this.#rows.get(id, seen)
   }
 
+  /** Returns the fields that a client's batch needs in its `ExecutionRequest`, to find the partition's own actors. */
+  ownActors(): Pick<ExecutionRequest, "ownership" | "keysOf"> {
+    const { storedSplit } = this
+    const { ownership } = storedSplit.tracker
+    // Keys come from the rows that are committed when the page is read. If a split has moved on, the page stays empty.
+    const isCurrent = (): boolean =>
+      storedSplit.tracker.ownership === ownership && storedSplit.uncommitted.length === 0
+    return { ownership, keysOf: (type) => (isCurrent() ? this.keysOf(type) : () => undefined) }
+  }
+
   /** Returns the changes that remove expired tombstones, except those that an uncommitted record has replaced. */
   expiredTombstones(wallMs: number): ReadonlyArray<ChangedRow> {
+    if (this.storedSplit.tracker.isDivided) return []
     return this.#rows.expiredTombstones(wallMs, TOMBSTONES_PER_RECORD_MAX).flatMap((id) => {
       const [row, latest] = [parseActorRow(id, DELETED_ROW), this.row(id, "all")]
       const committed = this.row(id, "committed")
@@ -370,7 +390,8 @@ export class ReplicaStore {
     this.#flushSessions()
     const position = this.#committed
     const [spans, hasOutbox] = [this.#history.spansUpTo(position), this.storedOutbox.rowCount > 0]
-    const seal = prepareCheckpointHeader({ position, spans, log, hasOutbox }, terms)
+    const hasSplit = this.storedSplit.hasRow
+    const seal = prepareCheckpointHeader({ position, spans, log, hasOutbox, hasSplit }, terms)
     this.#rows.begin({ position, log: log.seq }, seal)
     this.#checkpointsBegun = { count: this.#checkpointsBegun.count + 1, position }
   }
@@ -379,6 +400,7 @@ export class ReplicaStore {
     this.#history.append(written)
     if (hasDeltas(written.bytes)) this.#lastDelta = written.record.position
     this.storedOutbox.appended(written.record)
+    this.storedSplit.appended(written.record)
   }
 
   /**
@@ -396,6 +418,12 @@ export class ReplicaStore {
     const before = this.#rows.actors
     this.#rows.change(row.id, row.bytes, position)
     if (isOutboxRow(row)) this.storedOutbox.rowCount += this.#rows.actors - before
+  }
+
+  #commitSplit(record: JournalRecord, row: Uint8Array): void {
+    this.storedSplit.follow(record)
+    this.#rows.change(SPLIT_ROW_ID, row, record.position)
+    if (this.storedSplit.commit(row)) this.wantsCheckpoint = true
   }
 
   #flushSessions(): void {

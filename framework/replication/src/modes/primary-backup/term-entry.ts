@@ -19,6 +19,7 @@ import {
   varint,
 } from "@lockstep/core/codec"
 import { MESSAGING_ENTRY } from "../../outbox/entry.ts"
+import { SPLIT_ENTRY } from "../../split/entry.ts"
 
 // The entries that primary-backup replicas append to the log. The log's consensus thereby decides the primary
 // and the in-sync set, at the same position for all replicas.
@@ -160,6 +161,7 @@ export const PRIMARY_BACKUP_ENTRIES = defineEntries({
     writer: operatorSource,
     body: struct({ candidate: incarnationCodec, term: varint, after: varint }),
   }),
+  Split: SPLIT_ENTRY,
 })
 
 /** A decoded log entry of a primary-backup group. */

@@ -1,6 +1,6 @@
 import { classVersionsOf } from "@lockstep/actor"
 import { encodePeerReport, type Schema } from "@lockstep/core"
-import type { MessagingView, ReplicaRole } from "../../protocol/status.ts"
+import type { MessagingView, ReplicaRole, SplitView } from "../../protocol/status.ts"
 import type { SuccessionOffer, TermStatus } from "../../protocol/term.ts"
 import type { Backup } from "./backup.ts"
 import type { ReplicaState } from "./replica-state.ts"
@@ -49,6 +49,25 @@ export function messagingViewOf(
     position: isPrimary ? store.history.last : store.committed,
     committed: isPrimary && role.freshAtMs >= nowMs ? store.committed : undefined,
     executed,
+  }
+}
+
+/**
+ * Returns the replica's state of splits. An operator believes a single report, so only a primary with a lease makes
+ * one. A split record is final once it is committed, also where other committed records can be lost.
+ */
+export function splitViewOf({ store, nowMs }: ReplicaState, role: Primary | Backup): SplitView {
+  const { state, partitions, ownership, isDrained } = store.storedSplit.tracker
+  const primary = role instanceof Primary && role.freshAtMs >= nowMs ? role : undefined
+  const dividedAt = state.phase._tag === "Divided" ? state.phase.handover.position : 0
+  return {
+    state,
+    partitions,
+    ownership,
+    isDrained,
+    isCommitted: primary?.splits.isCommitted === true,
+    finalUpTo: dividedAt <= store.committed ? dividedAt : 0,
+    isDurable: primary?.isStartDurable === true,
   }
 }
 
