@@ -101,8 +101,7 @@ export interface OutboxOptions {
 }
 
 /** The consequences for an outbox of its partition's split state. */
-interface OutboxSplit {
-  readonly partitions: number
+interface OutboxSplit extends Partitioning {
   readonly ownership: Ownership | undefined
   /** The group whose attempt to split holds the partition. */
   readonly heldFor: GroupName | undefined
@@ -164,11 +163,11 @@ export class TransactionalOutbox {
   #isInStep = false
 
   constructor(options: OutboxOptions) {
-    const { group, partition, partitions, logId, definitions } = options
+    const { group, partition, partitions, tags, logId, definitions } = options
     const [store, { backlog }] = [this.#store, this]
     this.#options = options
     const ownership = Ownership.of(partition, options)
-    this.#split = { partitions, ownership, heldFor: undefined, division: undefined }
+    this.#split = { partitions, tags, ownership, heldFor: undefined, division: undefined }
     this.address = { group, partition }
     this.#hasWorkflows = usesWorkflows(definitions)
     this.#routes = this.#newRoutes()
@@ -557,9 +556,11 @@ export class TransactionalOutbox {
   }
 
   /** Records that a linked group has split, between steps. */
-  raiseLink(group: GroupName, partitions: number): void {
+  raiseLink(group: GroupName, { partitions, tags }: Partitioning): void {
     const links = this.#settings.links.map((link) =>
-      link.group === group && link.partitions < partitions ? { ...link, partitions } : link,
+      link.group === group && link.partitions < partitions
+        ? { ...link, partitions, ...(tags && { tags }) }
+        : link,
     )
     if (links.length > 0) this.#settingsRow.set("", { ...this.#settings, links })
   }
@@ -622,8 +623,8 @@ export class TransactionalOutbox {
   }
 
   #newRoutes(): Routes {
-    const { group, tags, quorum, definitions } = this.#options
-    const { partitions } = this.#split
+    const { group, quorum, definitions } = this.#options
+    const { partitions, tags } = this.#split
     const own: Link = { group, partitions, ...(tags && { tags }), quorum, classes: [...definitions.keys()] }
     return new Routes(own, this.#settings.links)
   }

@@ -77,6 +77,8 @@ interface SplitOperatorOptions {
   readonly group: GroupName
   /** The wanted number of partitions. Without a multiple of the present one, the operator only settles the last attempt. */
   readonly partitions: number
+  /** The setting in the group's metadata. */
+  readonly tags: boolean
   /** An attempt is cancelled if it has held the messages for this long. */
   readonly holdMsMax: number
   /** The wait for the slowest voters, once a quorum has prepared a division or stored a child. */
@@ -132,7 +134,7 @@ export class SplitOperator {
   }
 
   #begin(counts: Pick<SplitAttempt, "from" | "to">, survey: Survey): SplitStep {
-    const { group } = this.#options
+    const { group, tags } = this.#options
     const unready = this.#prepare(counts, survey)
     if (unready !== undefined) return unready
     const linked = [...new Set(survey.parentsOf(counts).flatMap(({ facts }) => facts?.linked ?? []))]
@@ -141,7 +143,7 @@ export class SplitOperator {
     if (obstacle !== undefined) return wait("preparing", obstacle)
     // A linked group remembers the attempts of a group that has been restored since.
     const last = Math.max(...members.map(({ facts }) => (facts ? lastAttemptOf(facts, group) : 0)))
-    const attempt = { group, number: last + 1, ...counts, linked: linked.toSorted() }
+    const attempt = { group, number: last + 1, ...counts, tags, linked: linked.toSorted() }
     this.#own = { number: attempt.number, why: "another operator has cancelled the attempt" }
     const hold = append({ group, partition: FIRST }, { _tag: "Hold", attempt })
     return wait("holding", "partition 0 has not taken the hold", [hold])
@@ -159,7 +161,7 @@ export class SplitOperator {
   }
 
   #decide(attempt: SplitAttempt, survey: Survey): SplitStep {
-    const { group, number, from, to } = attempt
+    const { group, number, from, to, tags } = attempt
     const first = { group, partition: FIRST }
     const members = survey.membersOf(attempt)
     const unheld = members.filter(({ facts }) => facts?.hold?.group !== group || facts.hold.number !== number)
@@ -170,14 +172,14 @@ export class SplitOperator {
       ...(unready?._tag === "Wait" ? [unready.why] : []),
     ]
     if (why !== undefined && this.#own?.number === number) this.#own.why = why
-    const isWanted = to === this.#options.partitions
+    const isWanted = to === this.#options.partitions && tags === this.#options.tags
     if (isWanted && why === undefined) {
       const split = append(first, { _tag: "Split", attempt: number })
       return wait("dividing", "partition 0 has not divided", [split])
     }
     if (!isWanted || this.#waitedMs(`hold ${number}`) >= this.#options.holdMsMax)
       return wait("holding", "partition 0 has not cancelled the attempt", [
-        append(first, { _tag: "Release", group, attempt: number, partitions: from }),
+        append(first, { _tag: "Release", group, attempt: number, partitions: from, tags }),
       ])
     const holds = unheld.map(({ address }) => append(address, { _tag: "Hold", attempt }))
     const actions = [...holds, ...(unready?._tag === "Wait" ? unready.actions : [])]
@@ -186,12 +188,12 @@ export class SplitOperator {
 
   /** Returns undefined once the attempt has left nothing to do. */
   #settle(decision: SplitAttempt, survey: Survey): SplitStep | undefined {
-    const { group, number, from, to } = decision
+    const { group, number, from, to, tags } = decision
     const pending = survey.membersOf(decision).filter(({ facts }) => !isSettled(facts, decision))
     const commands = pending.map(({ address }) =>
       address.group === group && to > from
         ? append(address, { _tag: "Split", attempt: number })
-        : append(address, { _tag: "Release", group, attempt: number, partitions: to }),
+        : append(address, { _tag: "Release", group, attempt: number, partitions: to, tags }),
     )
     const logs = survey.missingLogsOf(decision)
     if (pending[0] !== undefined) {
@@ -219,7 +221,7 @@ export class SplitOperator {
         volatile.map(({ address }) => ({ _tag: "Checkpoint", partition: address.partition })),
       )
     // A voter that has not derived a child when the parent prunes must fetch all of it.
-    const why = this.#awaitVoters("started", children, ({ facts }) => facts !== undefined)
+    const why = this.#awaitVoters("started", children, ({ applied }) => applied > 0)
     return why === undefined ? undefined : wait("starting", `${why} has not started`)
   }
 

@@ -1,5 +1,5 @@
 import { defineEntries, entryKind, operatorSource } from "@lockstep/core"
-import { type CodecValue, list, struct, union, varint } from "@lockstep/core/codec"
+import { type CodecValue, list, struct, union, varint, flag } from "@lockstep/core/codec"
 import { groupCodec } from "../outbox/address.ts"
 import { WireFormatByte } from "../wire/formats.ts"
 
@@ -9,6 +9,8 @@ export const attemptCodec = struct({
   number: varint,
   from: varint,
   to: varint,
+  /** A group with one partition may have turned tags on since its replicas started. */
+  tags: flag,
   /** The linked groups that it holds. */
   linked: list(groupCodec),
 })
@@ -20,8 +22,8 @@ const commandCodec = union(WireFormatByte.SplitCommand, {
   Hold: { attempt: attemptCodec },
   /** Divides a partition that its own group's attempt holds, if its channels are empty. */
   Split: { attempt: varint },
-  /** Ends a hold without dividing. `partitions` is the group's count after the attempt. */
-  Release: { group: groupCodec, attempt: varint, partitions: varint },
+  /** Ends a hold without dividing. `partitions` and `tags` are the group's after the attempt. */
+  Release: { group: groupCodec, attempt: varint, partitions: varint, tags: flag },
   /** Deletes some of the rows that a partition has given to its children. `step` counts from 0. */
   Prune: { attempt: varint, step: varint },
 })

@@ -134,13 +134,18 @@ export class SplitTracker {
     return 0
   }
 
-  #release({ group, attempt, partitions }: SplitCommand & { readonly _tag: "Release" }): number | undefined {
+  #release({
+    group,
+    attempt,
+    partitions,
+    tags,
+  }: SplitCommand & { readonly _tag: "Release" }): number | undefined {
     const state = this.#state
     const held = state.phase._tag === "Held" && state.phase.attempt.group === group ? state.phase : undefined
     const last = lastAttemptOf(state, group)
     if (attempt < last || (attempt === last && held === undefined)) return undefined
     const isOwn = group === this.#options.group
-    if (!isOwn) this.#outbox?.raiseLink(group, partitions)
+    if (!isOwn) this.#outbox?.raiseLink(group, { partitions, tags })
     this.#become({
       ...state,
       attempts: this.#attemptsWith(group, attempt),
@@ -156,7 +161,7 @@ export class SplitTracker {
     const handover = {
       ...host.handOver(attempt.to),
       splitRow: encodeSplitState({ ...shared, phase: { _tag: "Open" } }),
-      outbox: this.#outbox?.handOver({ partitions: attempt.to, tags: this.#options.tags }),
+      outbox: this.#outbox?.handOver({ partitions: attempt.to, tags: attempt.tags }),
     }
     this.#become({ ...shared, phase: { _tag: "Divided", attempt, handover, prunedSteps: 0, nextBucket: 0 } })
     return 0
@@ -178,8 +183,8 @@ export class SplitTracker {
     return rows
   }
 
-  #goesToChildIn({ from, to }: SplitAttempt): ActorTest {
-    const { partition, tags } = this.#options
+  #goesToChildIn({ from, to, tags }: SplitAttempt): ActorTest {
+    const { partition } = this.#options
     const partitioning = { partitions: to, tags }
     return (actor) => {
       const owner = partitionOf(actor, partitioning)
@@ -193,8 +198,9 @@ export class SplitTracker {
   }
 
   #become(state: SplitState): void {
-    const { partition, tags } = this.#options
-    const { phase } = (this.#state = state)
+    const { partition } = this.#options
+    const { phase, decision } = (this.#state = state)
+    const tags = state.partitions === undefined ? this.#options.tags : decision?.tags
     const { partitions, isDivided } = this
     this.#isChanged = true
     this.#ownership = Ownership.of(partition, {
@@ -205,6 +211,7 @@ export class SplitTracker {
     })
     this.#outbox?.followSplit({
       partitions,
+      tags,
       ownership: this.#ownership,
       heldFor: phase._tag === "Held" ? phase.attempt.group : undefined,
       division:

@@ -1,4 +1,4 @@
-import type { Partition } from "@lockstep/core"
+import { type Partition, type Partitioning } from "@lockstep/core"
 import type { CheckpointChanges } from "../protocol/checkpoint.ts"
 import type { SplitView } from "../protocol/status.ts"
 import { Division, type DivisionPlan, type Share } from "./division.ts"
@@ -14,7 +14,7 @@ export type DividerOutput =
   /** Call `step()` again soon. */
   | { readonly _tag: "Continue" }
 
-interface DividerOptions extends Pick<DivisionPlan, "parent" | "tags"> {
+interface DividerOptions extends Pick<DivisionPlan, "parent"> {
   readonly source: CheckpointTransferSource
   /** The position of the newest checkpoint in `source`, or 0. */
   readonly storedSeq: number
@@ -55,23 +55,25 @@ export class Divider {
   }
 
   /**
-   * Does a small part of the work. `requested` is the number of partitions that an operator wants to be prepared.
+   * Does a small part of the work. `requested` is the partitioning that an operator wants to be prepared.
    * `lacksCheckpoint` tells whether a child of a partition that has divided has no checkpoint on this replica.
    */
   step(
     view: SplitView | undefined,
-    wanted: { readonly requested: number | undefined; readonly lacksCheckpoint: boolean },
+    wanted: { readonly requested: Partitioning | undefined; readonly lacksCheckpoint: boolean },
   ): ReadonlyArray<DividerOutput> {
     const counts = view && countsOf(view, wanted)
     const plan = this.#running?.division.plan
-    if (plan !== undefined && (plan.from !== counts?.from || plan.to !== counts.to)) {
+    if (
+      plan !== undefined &&
+      (plan.from !== counts?.from || plan.to !== counts.to || plan.tags !== counts.tags)
+    ) {
       this.#running = undefined
       return [{ _tag: "Discard" }, { _tag: "Continue" }]
     }
     if (view === undefined || counts === undefined) return []
     if (this.#running !== undefined) return this.#proceed(this.#running, view)
-    const { parent, tags } = this.#options
-    const division = new Division({ parent, tags, ...counts })
+    const division = new Division({ parent: this.#options.parent, ...counts })
     if (this.#takenSeq === 0) division.skipScan()
     this.#running = { division, scansFrom: this.#takenSeq, hasCaughtUp: false }
     return [{ _tag: "Discard" }, { _tag: "Continue" }]
@@ -101,13 +103,13 @@ export class Divider {
 function countsOf(
   { state: { phase }, partitions }: SplitView,
   { requested, lacksCheckpoint }: Parameters<Divider["step"]>[1],
-): Pick<DivisionPlan, "from" | "to"> | undefined {
+): Omit<DivisionPlan, "parent"> | undefined {
   if (phase._tag === "Divided") {
-    const { from, to } = phase.attempt
-    return phase.prunedSteps === 0 && lacksCheckpoint ? { from, to } : undefined
+    const { from, to, tags } = phase.attempt
+    return phase.prunedSteps === 0 && lacksCheckpoint ? { from, to, tags } : undefined
   }
-  const isMultiple = requested !== undefined && requested > partitions && requested % partitions === 0
-  return isMultiple ? { from: partitions, to: requested } : undefined
+  const { partitions: to = 0, tags = false } = requested ?? {}
+  return to > partitions && to % partitions === 0 ? { from: partitions, to, tags } : undefined
 }
 
 function writesOf(division: Division): ReadonlyArray<DividerOutput> {

@@ -19,7 +19,7 @@ export interface DivisionPlan {
   readonly parent: Partition
   readonly from: number
   readonly to: number
-  readonly tags?: boolean | undefined
+  readonly tags: boolean
 }
 
 /** The first checkpoint of a child, without its header. Its rows are those that `takeWrites` has returned. */
