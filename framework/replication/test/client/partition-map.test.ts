@@ -15,3 +15,16 @@ it("applies a partition's count only to the actors that it had, and ignores a la
   for (const actor of actors)
     expect(map.partitionOf(actor)).toBe(owners[partitionOf(actor, { partitions: 12 })])
 })
+
+it("keeps the actors of a partition that has not split again, when its parent has", () => {
+  const map = new PartitionMap({ partitions: 1 })
+  map.follow(Partition(0), { partitions: 2 })
+  map.follow(Partition(0), { partitions: 4 })
+  for (const actor of actors)
+    expect(map.partitionOf(actor)).toBe([0, 1, 2, 1][partitionOf(actor, { partitions: 4 })])
+  expect([1, 2, 3].map((other) => map.isUnknownChild(Partition(1), Partition(other)))).toEqual([
+    false,
+    false,
+    true,
+  ])
+})
