@@ -260,7 +260,7 @@ export class ActorTable {
     const start = writer.length
     this.#keptActions = undefined
     if (this.#directory.hasTombstones) this.removeExpiredTombstones(position.nowMs)
-    if (target.member === KEYS_METHOD) this.#listKeys(writer, target.definition, command, position.caller)
+    if (target.member === KEYS_METHOD) this.#listKeys(writer, target.definition, command, position)
     else if (target.member === STATE_METHOD) this.#answerOperator(writer, target, command, position)
     else this.#execute(writer, target, command, position)
     if (!isSuccessOutcomeAtOffset(writer, start) && position.message === undefined)
@@ -378,9 +378,9 @@ export class ActorTable {
     writer: ByteWriter,
     definition: ActorDefinition,
     command: ActorKeyAndArguments,
-    client: string,
+    { caller: client, ownership }: CommandPosition,
   ): void {
-    const call = { args: readerOf(command), client, callers: this.#callers }
+    const call = { args: readerOf(command), client, callers: this.#callers, ownership }
     const page = answerKeysCall(definition, call, this.#directory.keysOf(definition.type))
     if ("reason" in page) writeRefusedOutcome(writer, page.reason, page.detail)
     else writeOutcomeForReturnValue(writer, page)

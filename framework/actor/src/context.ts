@@ -1,4 +1,4 @@
-import { encode } from "@lockstep/core"
+import { encode, type Ownership } from "@lockstep/core"
 import { callerNameOf, type CallerIdentityMode } from "./access.ts"
 import type { ActorContext } from "./actor-context.ts"
 import type { InjectionToken } from "./dependency.ts"
@@ -27,6 +27,8 @@ export interface CommandPosition extends CallOrigin {
   readonly number: number
   /** Undefined if the group has no outbox. */
   readonly routes?: MessageRoutes | undefined
+  /** Selects the keys of a listing. Undefined if every caller finds the right partition. */
+  readonly ownership?: Ownership | undefined
   /** Whether a workflow of the actor has not ended. Part of the position, so that a rollback replays it. */
   readonly hasOpenRuns?: boolean
   /** Receives the command's log lines and exceptions. Undefined while the log is replayed. */

@@ -313,7 +313,7 @@ export class Executor {
         ? refuse(...stuckRefusalFor(execution.client, stuck))
         : refuse("Stuck", stuck)
     if (command.member === KEYS_METHOD.name && message === undefined && definition && execution.keysOf) {
-      const call = { args: new ByteReader(command.args), client: execution.client, callers }
+      const call = { args: new ByteReader(command.args), client: execution.client, callers, ownership }
       const page = answerKeysCall(definition, call, execution.keysOf(definition.type))
       if ("reason" in page) return refuse(page.reason, page.detail)
       outcomes.returned(page)

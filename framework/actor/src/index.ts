@@ -59,6 +59,7 @@ export {
   type BucketKeys,
   keyListingDenialReason,
   type KeyPage,
+  answerKeysCall,
   keyPageAt,
   KEYS_CALL_KEY,
   KEYS_METHOD,

@@ -1,4 +1,11 @@
-import { type ByteReader, type RefusalReason, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
+import {
+  type ByteReader,
+  clientReads,
+  type Ownership,
+  partitionOf,
+  type RefusalReason,
+  STATE_TREE_BUCKET_COUNT,
+} from "@lockstep/core"
 import { accessDenialReason, type CallerIdentityMode } from "./access.ts"
 import { type ActorDefinition, builtInMethod } from "./actor-class.ts"
 import { readArguments } from "./argument-bytes.ts"
@@ -6,8 +13,9 @@ import { readArguments } from "./argument-bytes.ts"
 // Replicas vote on the pages and the refusal details in this file. Change them only with `SEMANTICS_VERSION`.
 
 /**
- * The built-in query that returns one {@link KeyPage} of a class in one partition. Its only argument is a
- * cursor, which is empty for the first page. No method of a class can be called by this name.
+ * The built-in query that returns one {@link KeyPage} of a class in one partition. Its arguments are a cursor, which
+ * is empty for the first page, and the number of partitions that the listing covers. Only a partition that has split
+ * reads the second. No method of a class can be called by this name.
  */
 export const KEYS_METHOD = builtInMethod("lockstep/keys", "query")
 
@@ -45,13 +53,38 @@ export function answerKeysCall(
     readonly args: ByteReader
     readonly client: string
     readonly callers: CallerIdentityMode | undefined
+    readonly ownership?: Ownership | undefined
   },
   keysIn: BucketKeys,
 ): KeyPage | KeyListingRefusal {
   const denied = keyListingDenialReason(definition, call.client, call.callers)
   if (denied !== undefined) return { reason: "Forbidden", detail: denied }
   const args = readArguments(KEYS_METHOD, call.args)
-  const page = Array.isArray(args) && typeof args[0] === "string" ? keyPageAt(args[0], keysIn) : undefined
+  const [cursor, partitions] = Array.isArray(args) ? args : []
+  const { ownership, client } = call
+  if (ownership?.hasSplit !== true) return pageOrRefusalAt(cursor, keysIn)
+  if (!clientReads(client, "Moved"))
+    return {
+      reason: "InvalidArgument",
+      detail:
+        "the group has split its partitions, so a caller needs Lockstep 0.2.0 or later to list its keys",
+    }
+  const { partition, partitioning } = ownership
+  // A listing under a lower count would miss the children. One under a higher count visits those of a coming split.
+  if (typeof partitions !== "number" || !(partitions > 0 && partitions % partitioning.partitions === 0)) {
+    const [reason, detail] = ownership.refusalFor(client)
+    return { reason, detail }
+  }
+  const isOwn = (key: string): boolean =>
+    partitionOf({ type: definition.type, key }, { ...partitioning, partitions }) === partition
+  return pageOrRefusalAt(cursor, (bucket) => {
+    const keys = keysIn(bucket)
+    return keys && [...keys].filter(isOwn)
+  })
+}
+
+function pageOrRefusalAt(cursor: unknown, keysIn: BucketKeys): KeyPage | KeyListingRefusal {
+  const page = typeof cursor === "string" ? keyPageAt(cursor, keysIn) : undefined
   return page ?? { reason: "InvalidArgument", detail: "the cursor is not from a page of keys" }
 }
 

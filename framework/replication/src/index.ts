@@ -3,6 +3,7 @@ export { type ClockOptions, type Conflicts, crdt, lastWriteWins } from "./crdt/c
 export { EWFlag, LWWRegister, MVRegister, ORMap, ORSet, PNCounter } from "./crdt/index.ts"
 export { exportedFieldsOf, readableFieldsOf } from "./crdt/readable-fields.ts"
 export { type ChannelPacket, decodeChannelPacket, encodeChannelPacket } from "./messaging/delivery/packet.ts"
+export { statedCountOf } from "./messaging/events/agreement.ts"
 export { parseEventCursor } from "./messaging/events/cursor.ts"
 export { CursorDiverged, CursorExpired } from "./messaging/events/errors.ts"
 export {
@@ -18,6 +19,7 @@ export { awaitRun, Watcher } from "./messaging/events/watcher.ts"
 export {
   EventSubscriber,
   type EventSubscriberOptions,
+  type KnownPartitions,
   type SubscriberInput,
   type SubscriberOutput,
   type VotedEvent,
@@ -169,6 +171,7 @@ export type {
   SubmittedCall,
 } from "./protocol/mode.ts"
 export type { QuorumObserver, QuorumRoundResult, QuorumStatus } from "./protocol/quorum.ts"
+export { ListingPosition } from "./client/listing-position.ts"
 export { PartitionMap } from "./client/partition-map.ts"
 export { ReplicaContracts } from "./protocol/replica-contracts.ts"
 export type {

@@ -1,5 +1,14 @@
 import { defineActors } from "@lockstep/actor"
-import { ClientId, decode, encode, initialRoster, Partition, partitionOf, ReplicaId } from "@lockstep/core"
+import {
+  ClientId,
+  decode,
+  encode,
+  initialRoster,
+  Ownership,
+  Partition,
+  partitionOf,
+  ReplicaId,
+} from "@lockstep/core"
 import {
   decodeEventReply,
   DEFAULT_MESSAGING_LIMITS,
@@ -8,6 +17,7 @@ import {
   type EventServerOutput,
   EventSubscriber,
   type EventSubscriberOptions,
+  type KnownPartitions,
   type ServedEvents,
 } from "@lockstep/replication"
 import { EventLog } from "../../src/outbox/event-log.ts"
@@ -27,6 +37,7 @@ export class EventReplica {
   /** The number of entries that are executed, but not committed. Undefined if the replica may release nothing. */
   uncommitted: number | undefined = 0
   epoch = 1
+  split: ServedEvents["split"]
   /** Replaces the replica's replies. Undefined loses them. */
   tamper = (reply: EventReply): EventReply | undefined => reply
 
@@ -37,8 +48,14 @@ export class EventReplica {
   }
 
   get served(): ServedEvents {
-    const { log, position, uncommitted, epoch } = this
-    return { log, position, committed: uncommitted === undefined ? undefined : position - uncommitted, epoch }
+    const { log, position, uncommitted, epoch, split } = this
+    return {
+      log,
+      position,
+      committed: uncommitted === undefined ? undefined : position - uncommitted,
+      epoch,
+      split,
+    }
   }
 
   execute(nowMs: number, emitted: Emitted): void {
@@ -48,8 +65,8 @@ export class EventReplica {
   }
 
   /** Returns a replica of another log that starts from this one's rows. */
-  restored(logId: string): EventReplica {
-    const copy = new EventReplica(0, logId)
+  restored(logId: string, partition = 0): EventReplica {
+    const copy = new EventReplica(partition, logId)
     for (const row of this.store.rows()) copy.store.load(row.key, row.encode())
     return copy
   }
@@ -62,9 +79,11 @@ export class EventRig {
   roster = initialRoster(["r0", "r1", "r2"].map(ReplicaId))
   /** The replicas of each partition. Replica `rN` has the index N. */
   partitions: Array<Array<EventReplica>>
+  readonly #firstCount: number
   #subscriptions = 0
 
   constructor(partitions = 1) {
+    this.#firstCount = partitions
     this.partitions = Array.from({ length: partitions }, (_, at) => [0, 1, 2].map(() => new EventReplica(at)))
   }
 
@@ -78,11 +97,32 @@ export class EventRig {
   emit(emitted: Emitted, only?: ReadonlyArray<number>): void {
     this.nowMs++
     for (const [partition, replicas] of this.partitions.entries()) {
-      const own = emitted.filter(
-        ([key]) => partitionOf({ type: "Agent", key }, { partitions: this.partitions.length }) === partition,
-      )
+      const partitions = this.#countOf(partition)
+      const own = emitted.filter(([key]) => partitionOf({ type: "Agent", key }, { partitions }) === partition)
       for (const [index, replica] of replicas.entries())
         if (only?.includes(index) ?? true) replica.execute(this.nowMs, own)
+    }
+  }
+
+  /** Divides these partitions, or all. The others' children have no replicas yet. */
+  split(partitions: number, parents = [...this.partitions.keys()]): void {
+    while (this.partitions.length < partitions) this.partitions.push([])
+    for (const parent of parents) {
+      const [from, replicas] = [this.#countOf(parent), this.partitions[parent] ?? []]
+      for (let at = parent; at < partitions; at += from) {
+        const ownership = Ownership.of(Partition(at), { partitions, hasSplit: true })
+        const heirs = at === parent ? replicas : replicas.map((one) => one.restored(this.logId, at))
+        for (const one of heirs) one.split = { ownership, isCommitted: true }
+        this.partitions[at] = heirs
+      }
+    }
+  }
+
+  /** Returns what a client knows that has read this many logs. */
+  logs(length = this.partitions.length): KnownPartitions {
+    return {
+      logIds: Array.from({ length }, () => this.logId),
+      rosters: Array.from({ length }, () => this.roster),
     }
   }
 
@@ -90,10 +130,9 @@ export class EventRig {
   subscribe(options: Partial<EventSubscriberOptions> = {}): EventSubscriber {
     const subscriber = new EventSubscriber({
       type: "Agent",
-      client: ClientId("reader"),
+      client: ClientId("reader--rqhm"),
       subscription: ++this.#subscriptions,
-      logIds: this.partitions.map(() => this.logId),
-      rosters: this.partitions.map(() => this.roster),
+      ...this.logs(),
       quorumOf: () => 2,
       ...options,
     })
@@ -116,6 +155,10 @@ export class EventRig {
     return this.read(subscriber, ms).map(({ event }) => event)
   }
 
+  #countOf(partition: number): number {
+    return this.partitions[partition]?.[0]?.split?.ownership?.partitioning.partitions ?? this.#firstCount
+  }
+
   #exchange(subscriber: EventSubscriber): void {
     const nowMs = (this.nowMs += 50)
     const deliver = (
@@ -134,6 +177,13 @@ export class EventRig {
       const { partition } = output
       if (output._tag === "Refresh") {
         subscriber.handle({ _tag: "Roster", partition, roster: this.roster })
+        continue
+      }
+      if (output._tag === "Expand") {
+        subscriber.handle({
+          _tag: "Expanded",
+          known: { ...this.logs(output.stated.partitions), hasSplit: true },
+        })
         continue
       }
       const index = Number(output.replica.slice(1))

@@ -25,20 +25,23 @@ export class WatchRig {
   old: ReadonlyArray<number> = []
   /** The size of all polls and replies. */
   bytes = 0
+  /** The number of partitions to which the watcher has asked to expand. */
+  expansion: number | undefined
   readonly #group: Group
   readonly #definitions: ReadonlyMap<string, ActorDefinition>
 
-  constructor(group: Group, partition = 0, definitions = defineActors([Agent])) {
+  constructor(group: Group, partition = 0, definitions = defineActors([Agent]), partitions?: number) {
     const [{ logId, roster }, [type = ""]] = [group, definitions.keys()]
     let ids = 0
     this.#group = group
     this.#definitions = definitions
     this.watcher = new Watcher({
-      client: ClientId("reader--1"),
+      client: ClientId("reader--rqhm"),
       type,
       partition: Partition(partition),
       logId,
       roster,
+      partitions,
       nextId: () => ++ids,
     })
   }
@@ -90,6 +93,7 @@ export class WatchRig {
       for (const output of watcher.poll(nowMs))
         if (output._tag === "Refresh")
           watcher.handle({ ...output, _tag: "Roster", roster: group.roster }, nowMs)
+        else if (output._tag === "Expand") this.expansion = output.stated.partitions
         else this.#send(Number(output.replica.slice(1)), output.bytes)
     }
     return this.bytes - bytes

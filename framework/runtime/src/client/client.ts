@@ -75,7 +75,7 @@ export interface ActorOptions<Allowed extends Reads = Reads, Quorum extends numb
 
 /** A connection to the replica groups of a project. */
 export interface Client extends AsyncDisposable {
-  /** The default group's configuration. If that group is missing or down, the configuration of another. */
+  /** The default group's configuration when the client opened it. If that group is missing or down, that of another. */
   readonly group: GroupDescriptor
   /**
    * Returns a typed proxy for one actor. Sends no message: the actor is created on first use.
@@ -126,7 +126,8 @@ export interface Client extends AsyncDisposable {
   keys(actorClass: ActorClass): AsyncIterable<string>
   /**
    * Returns the number of the partition to which this client sends an actor's calls. A caller that serves only a few
-   * partitions sends larger batches. Sends no message once the client has opened the class's group.
+   * partitions sends larger batches. Sends no message once the client has opened the class's group, so after a split
+   * the number changes with the first call that the old partition refuses.
    *
    * Rejects with InvalidArgument for an invalid key, with UnknownGroup, or with Overloaded if the group cannot be
    * looked up.
@@ -186,6 +187,8 @@ export interface GroupBackend {
     mode: ReplicationMode,
   ): SendRequest
   partitionOf(actor: { readonly type: string; readonly key: string }): Partition
+  /** Makes a partition callable that a split has added. Undefined if the backend cannot split. */
+  readLog?(partition: Partition): Promise<void>
   /** Undefined if the backend has no replicas. */
   readonly contracts?: Pick<ReplicaContractPoller, "supportOf" | "askAgain" | "quorumWithoutClass">
   /**

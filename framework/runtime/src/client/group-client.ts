@@ -1,8 +1,9 @@
 import { randomBytes } from "node:crypto"
+import { KEYS_METHOD } from "@lockstep/actor"
 import {
   ClientId,
   OPERATOR_CALLER,
-  type Partition,
+  Partition,
   type ReplicaId,
   CLIENT_CAPABILITY_MARKS,
   clientClosedError,
@@ -23,6 +24,7 @@ import {
   type ClientCounts,
   type ClientLimits,
   type Dissent,
+  type Reads,
   type ReplicationMode,
   PartitionMap,
 } from "@lockstep/replication"
@@ -47,6 +49,7 @@ export interface GroupClientOptions {
 
 /** Calls one group. Holds one {@link PartitionClient} per partition and mode, each created on first use. */
 export class GroupClient implements GroupBackend {
+  /** The group as it was when the client opened it. */
   readonly group: GroupDescriptor
   readonly contracts: ReplicaContractPoller
   readonly #connection: Connection
@@ -101,13 +104,52 @@ export class GroupClient implements GroupBackend {
   callTo(...[target, mode]: Parameters<GroupBackend["callTo"]>): ReturnType<GroupBackend["callTo"]> {
     let caller: PartitionClient | undefined
     let revision = 0
-    return (...request) => {
+    let mayHaveMoved = false
+    return (callee, args, reads, r) => {
       if (caller === undefined || revision !== this.#map.revision) {
         revision = this.#map.revision
         caller = this.partitionClientOf(mode, target.partition ?? this.partitionOf(target))
+        mayHaveMoved = this.hasUnknownChild(caller.partition, this.#initialSession)
       }
-      return caller.invoke(...request)
+      return caller.invoke(callee, args, mayHaveMoved ? strictestOf(mode, reads) : reads, r)
     }
+  }
+
+  /** Whether a token has seen a split of this partition that the client has not. A slow replica would not refuse a read. */
+  hasUnknownChild(parent: Partition, session: SessionToken | undefined): boolean {
+    for (const other of session?.keys() ?? []) if (this.#map.isUnknownChild(parent, other)) return true
+    return false
+  }
+
+  /** Returns the highest number of partitions that the group is known to have. Partition 0 splits first. */
+  get partitions(): number {
+    return this.#map.countOf(Partition(0))
+  }
+
+  /** Takes a later descriptor of the same group. Its count rises only when all partitions have split. */
+  follow(group: GroupDescriptor): void {
+    if (group.partitions <= this.group.partitions) return
+    for (const [index, roster] of group.rosters.entries()) {
+      this.#logIds[index] ??= group.logIds[index] ?? ""
+      this.contracts.follow(Partition(index), roster)
+      this.#map.follow(Partition(index), group)
+    }
+  }
+
+  /** Reads the log of a partition that a split has added, unless it is known. Rejects with Overloaded. */
+  async readLog(partition: Partition): Promise<void> {
+    if (this.#logIds[partition] !== undefined) return
+    const { group } = this.group
+    const log = await readStreamState(this.#connection, streamName(group, partition)).catch(
+      (cause: unknown) => {
+        throw new Overloaded(
+          `Actors have moved to partition ${partition} of group ${group}, whose log could not be read (${String(cause)})`,
+          "The call was not executed; retry when the NATS servers are available",
+        )
+      },
+    )
+    this.#logIds[partition] = log.logId
+    this.contracts.follow(partition, log.roster)
   }
 
   /** Increases whenever an actor's partition may have changed. */
@@ -217,6 +259,8 @@ export class GroupClient implements GroupBackend {
       )
     await this.#lookups.get(id)
     if (this.#isClosed) throw clientClosedError()
+    // A page of keys has no owner. Its listing continues in the parent and in each child.
+    if (callee.member === KEYS_METHOD) return partitioningInRefusal(detail)
     const owner = this.partitionOf({ type: callee.definition.type, key: callee.key })
     if (owner === partition)
       throw new InvalidArgument(
@@ -224,29 +268,20 @@ export class GroupClient implements GroupBackend {
         `partition ${partition} of group ${this.group.group} does not own the actor, and names no other; connect again`,
       )
     // The call's session token has been compared only with the first partition.
-    const consistency = mode.traits.reads.includes("linearizable") ? reads && "linearizable" : reads
-    return this.partitionClientOf(mode, owner).invoke(callee, args, consistency, r)
+    return this.partitionClientOf(mode, owner).invoke(callee, args, strictestOf(mode, reads), r)
   }
 
   /** Reads the logs of the partitions that have taken actors from `parent`, and then routes calls to them. */
   async #follow(parent: Partition, detail: string): Promise<void> {
-    const [{ group }, stated] = [this.group, partitioningInRefusal(detail)]
+    const stated = partitioningInRefusal(detail)
     if (stated === undefined) return
-    const read = async (child: Partition): Promise<void> => {
-      const log = await readStreamState(this.#connection, streamName(group, child)).catch(
-        (cause: unknown) => {
-          throw new Overloaded(
-            `Actors have moved to partition ${child} of group ${group}, whose log could not be read (${String(cause)})`,
-            "The call was not executed; retry when the NATS servers are available",
-          )
-        },
-      )
-      this.#logIds[child] = log.logId
-      this.contracts.follow(child, log.roster)
-    }
-    await Promise.all(this.#map.childrenOf(parent, stated).map(read))
+    await Promise.all(this.#map.childrenOf(parent, stated).map((child) => this.readLog(child)))
     this.#map.follow(parent, stated)
   }
+}
+
+function strictestOf(mode: ReplicationMode, reads: Reads | undefined): Reads | undefined {
+  return mode.traits.reads.includes("linearizable") ? reads && "linearizable" : reads
 }
 
 /**

@@ -1,7 +1,15 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { type ActorDefinition, type KeyPage, KEYS_CALL_KEY, KEYS_METHOD } from "@lockstep/actor"
-import { clientClosedError, encode, InvalidArgument, Overloaded, Partition, sliceOf } from "@lockstep/core"
-import type { ReplicationMode } from "@lockstep/replication"
+import {
+  clientClosedError,
+  encode,
+  InvalidArgument,
+  Overloaded,
+  type Partition,
+  type Partitioning,
+  sliceOf,
+} from "@lockstep/core"
+import { ListingPosition, type ReplicationMode } from "@lockstep/replication"
 import { defaultReadConsistencyOf } from "../classes/hosting.ts"
 import type { ReplicaContractPoller } from "./contract-watch.ts"
 import type { CallRequest } from "./pending-call.ts"
@@ -13,7 +21,14 @@ interface ListedGroup {
     target: { readonly type: string; readonly key: string; readonly partition: Partition },
     mode: ReplicationMode,
   ): (...request: CallRequest) => Promise<unknown>
+  readLog?(partition: Partition): Promise<void>
   readonly contracts?: Pick<ReplicaContractPoller, "supportOf" | "askAgain">
+}
+
+/** The class whose keys are listed. */
+export interface ListedClass {
+  readonly definition: ActorDefinition
+  readonly mode: ReplicationMode
 }
 
 /** Pauses between the attempts to read a page that is refused with `Overloaded`, as under a rate limit. */
@@ -25,23 +40,43 @@ const RETRY_PAUSES_MS = [50, 100, 200, 400, 800, 1000, 1000, 2000, 2000, 2000]
  */
 export async function* listKeys(
   backend: ListedGroup,
-  of: { readonly definition: ActorDefinition; readonly mode: ReplicationMode; readonly closed: AbortSignal },
+  of: ListedClass & { readonly closed: AbortSignal },
 ): AsyncGenerator<string, void, undefined> {
-  const { definition, mode, closed } = of
-  const { type } = definition
+  for (let position = ListingPosition.start(backend.group.partitions); position.request !== undefined;) {
+    const { request } = position
+    const page = await whileOverloaded(() => requestKeys(backend, of, request), of.closed)
+    if ("keys" in page) yield* page.keys
+    position = positionAfter(position, page, of)
+  }
+}
+
+/** Reads one page. A partition that has split beyond the request's count returns its own partitioning instead. */
+export async function requestKeys(
+  backend: ListedGroup,
+  { definition, mode }: ListedClass,
+  { partition, partitions, at }: NonNullable<ListingPosition["request"]>,
+): Promise<KeyPage | Partitioning> {
+  const target = { type: definition.type, key: KEYS_CALL_KEY, partition }
+  await backend.readLog?.(partition)
+  await checkReplicasList(backend, target, mode)
   const callee = { definition, member: KEYS_METHOD, key: KEYS_CALL_KEY }
   const reads = mode.traits.executes === "all" ? undefined : defaultReadConsistencyOf(mode)
-  for (let index = 0; index < backend.group.partitions; index++) {
-    const target = { type, key: KEYS_CALL_KEY, partition: Partition(index) }
-    await whileOverloaded(() => checkReplicasList(backend, target, mode), closed)
-    const send = backend.callTo(target, mode)
-    for (let cursor: string | null = ""; cursor !== null;) {
-      const args = sliceOf(encode([cursor]))
-      const page = (await whileOverloaded(() => send(callee, args, reads), closed)) as KeyPage // the query's result
-      yield* page.keys
-      cursor = page.next
-    }
-  }
+  const page = await backend.callTo(target, mode)(callee, sliceOf(encode([at, partitions])), reads)
+  return page as KeyPage | Partitioning // the query's result, or the detail of `Moved`
+}
+
+/** Throws InvalidArgument if the position cannot be from this group. */
+export function positionAfter(
+  position: ListingPosition,
+  page: KeyPage | Partitioning,
+  { definition }: ListedClass,
+): ListingPosition {
+  const next = "keys" in page ? position.after(page.next) : position.afterSplit(page.partitions)
+  if (next !== undefined) return next
+  throw new InvalidArgument(
+    `the keys of ${definition.type}`,
+    "the listing began with a number of partitions that the group has never had; begin it again",
+  )
 }
 
 /**
@@ -49,7 +84,7 @@ export async function* listKeys(
  * a replica that refused the query would differ from one that answered it. A faulty minority cannot prevent a
  * listing.
  */
-export async function checkReplicasList(
+async function checkReplicasList(
   backend: ListedGroup,
   { type, partition }: { readonly type: string; readonly partition: Partition },
   mode: ReplicationMode,
@@ -78,7 +113,7 @@ export async function checkReplicasList(
   if (obstacle !== undefined) throw obstacle
 }
 
-async function whileOverloaded(attempt: () => Promise<unknown>, closed: AbortSignal): Promise<unknown> {
+async function whileOverloaded<Result>(attempt: () => Promise<Result>, closed: AbortSignal): Promise<Result> {
   for (let count = 0; ; count++) {
     if (closed.aborted) throw clientClosedError()
     try {

@@ -1,9 +1,9 @@
 import {
   type ClientId,
   Forbidden,
+  type MessageSigner,
   Partition,
   type ReplicaId,
-  type Roster,
   type Partitioning,
 } from "@lockstep/core"
 import {
@@ -13,8 +13,16 @@ import {
   LogUnavailable,
   messageSignerForLog,
   readRosterFromStreamMetadata,
+  readStreamState,
+  streamName,
 } from "@lockstep/nats"
-import { decodeEventReply, type SubscriberInput, type SubscriberOutput } from "@lockstep/replication"
+import {
+  decodeEventReply,
+  type KnownPartitions,
+  statedCountOf,
+  type SubscriberInput,
+  type SubscriberOutput,
+} from "@lockstep/replication"
 import type { ReplicaContractPoller } from "./contract-watch.ts"
 import { atEndOfTurn } from "../timing/event-loop-turn.ts"
 import { RestoreDetector } from "./restore-detector.ts"
@@ -28,6 +36,12 @@ import {
 } from "../events/event-source.ts"
 import { REPLY_BYTES_MAX } from "../events/replica-events.ts"
 
+/** What a client needs to poll one partition. */
+interface PolledLog {
+  readonly signer: MessageSigner | undefined
+  readonly restores: RestoreDetector
+}
+
 /** Carries the polls and replies of all subscriptions that one client has in one group. */
 export class NatsEventSource implements EventSource {
   readonly client: ClientId
@@ -35,10 +49,11 @@ export class NatsEventSource implements EventSource {
   readonly #connection: Connection
   readonly #group: GroupDescriptor
   readonly #contracts: ReplicaContractPoller
-  readonly #rosters: Array<Roster>
-  readonly #logs
+  readonly #logs: Array<PolledLog> = []
   readonly #listeners = new Map<number, EventListener>()
   readonly #refreshing = new Set<Partition>()
+  #known: KnownPartitions
+  #isExpanding = false
 
   constructor(
     connection: Connection,
@@ -54,11 +69,7 @@ export class NatsEventSource implements EventSource {
     this.#connection = connection
     this.#group = group
     this.#contracts = options.contracts
-    this.#rosters = [...group.rosters]
-    this.#logs = group.logIds.map((logId, index) => ({
-      signer: messageSignerForLog(connection.key, logIdentityOf(group, Partition(index))),
-      restores: new RestoreDetector(connection, { group: group.group, partition: Partition(index), logId }),
-    }))
+    this.#known = { logIds: group.logIds, rosters: group.rosters, tags: group.tags }
     const fragments = new Fragmenter(REPLY_BYTES_MAX)
     // Both end when the client closes its connection.
     connection.onReconnect(() => this.#broadcast({ _tag: "Reconnected" }))
@@ -73,16 +84,8 @@ export class NatsEventSource implements EventSource {
     })
   }
 
-  get partitioning(): Partitioning {
-    return this.#group
-  }
-
-  get logIds(): ReadonlyArray<string> {
-    return this.#group.logIds
-  }
-
-  get rosters(): ReadonlyArray<Roster> {
-    return this.#rosters
+  get known(): KnownPartitions {
+    return this.#known
   }
 
   votesFor(type: string, voters: ReadonlyArray<ReplicaId>): number {
@@ -103,18 +106,29 @@ export class NatsEventSource implements EventSource {
 
   #carryOut(output: SubscriberOutput, listener: EventListener): void {
     const { partition } = output
-    const log = this.#logs[partition]
-    const error = this.#loginError ?? log?.restores.error
+    const log = this.#logOf(partition)
+    const error = this.#loginError ?? log.restores.error
     if (error !== undefined) return queueMicrotask(() => listener.end(error))
+    if (output._tag === "Expand") return void this.#expand(output.stated)
     if (output._tag === "Refresh") {
-      log?.restores.check()
+      log.restores.check()
       this.#contracts.refresh(performance.now())
       return void this.#refreshRoster(partition)
     }
     const { replica, bytes } = output
     this.#contracts.use(partition)
     const subject = eventPollSubject(this.#group.group, partition, replica)
-    this.#connection.publish(subject, log?.signer?.signRequest(replica, bytes) ?? bytes)
+    this.#connection.publish(subject, log.signer?.signRequest(replica, bytes) ?? bytes)
+  }
+
+  #logOf(partition: Partition): PolledLog {
+    const known = this.#logs[partition]
+    if (known !== undefined) return known
+    const identity = logIdentityOf({ ...this.#group, ...this.#known }, partition)
+    return (this.#logs[partition] = {
+      signer: messageSignerForLog(this.#connection.key, identity),
+      restores: new RestoreDetector(this.#connection, { ...identity, group: this.#group.group, partition }),
+    })
   }
 
   get #loginError(): Forbidden | undefined {
@@ -130,7 +144,9 @@ export class NatsEventSource implements EventSource {
     this.#refreshing.add(partition)
     try {
       const roster = await readRosterFromStreamMetadata(this.#connection, { ...this.#group, partition })
-      if (roster.epoch > (this.#rosters[partition]?.epoch ?? 0)) this.#rosters[partition] = roster
+      const { rosters } = this.#known
+      if (roster.epoch > (rosters[partition]?.epoch ?? 0))
+        this.#known = { ...this.#known, rosters: rosters.with(partition, roster) }
       this.#contracts.follow(partition, roster)
       this.#broadcast({ _tag: "Roster", partition, roster })
     } catch (cause) {
@@ -139,6 +155,28 @@ export class NatsEventSource implements EventSource {
     } finally {
       this.#refreshing.delete(partition)
     }
+  }
+
+  /** Reads the new logs themselves, because the count in the group's metadata rises later. The subscriber asks again after a failure. */
+  async #expand({ partitions, tags }: Partitioning): Promise<void> {
+    if (this.#isExpanding || partitions <= (statedCountOf(this.#known) ?? 0)) return
+    this.#isExpanding = true
+    const { length } = this.#known.logIds
+    const children = Array.from({ length: partitions - length }, (_, index) => Partition(length + index))
+    const logs = await Promise.all(
+      children.map((child) => readStreamState(this.#connection, streamName(this.#group.group, child))),
+    ).catch(() => undefined)
+    this.#isExpanding = false
+    if (logs === undefined) return
+    for (const [index, { roster }] of logs.entries())
+      this.#contracts.follow(Partition(length + index), roster)
+    this.#known = {
+      logIds: [...this.#known.logIds, ...logs.map(({ logId }) => logId)],
+      rosters: [...this.#known.rosters, ...logs.map(({ roster }) => roster)],
+      tags,
+      hasSplit: true,
+    }
+    this.#broadcast({ _tag: "Expanded", known: this.#known })
   }
 
   #broadcast(input: SubscriberInput): void {

@@ -149,8 +149,15 @@ function watchRun(
     onStop()
   }
   const watches = Watches.of(source)
-  const withdraw = awaitRun(watches.watcherOf(address), address, stop)
-  const release = watches.use(stop) // the query reports a failure of the source
+  const ask = (): (() => void) => awaitRun(watches.watcherOf(address), address, stop)
+  let withdraw = ask()
+  const release = watches.use({
+    onError: stop, // the query reports a failure of the source
+    onExpanded: () => {
+      withdraw()
+      withdraw = ask()
+    },
+  })
   return unwatch
 }
 

@@ -83,8 +83,8 @@ export class CallSession {
     this.#groups = new Map(splitSession(text).slice(0, INHERITED_GROUPS_MAX).map(readGroupPart))
   }
 
-  partOf({ logIds }: Pick<GroupDescriptor, "logIds">, partition: Partition): Uint8Array | undefined {
-    return this.#groups.get(groupTagOf(logIds))?.get(partition)
+  partsOf({ logIds }: Pick<GroupDescriptor, "logIds">): SessionToken | undefined {
+    return this.#groups.get(groupTagOf(logIds))
   }
 
   /** Returns the token with one part replaced. */

@@ -24,7 +24,7 @@ import type { Api, ApiClass, ApiMethod } from "../description/api.ts"
 import { isOperator } from "./group-watch.ts"
 import { type KeyPage, type KeyPageOptions, readKeyPage } from "./key-page.ts"
 import { resolveDefaultGroup } from "../telemetry/traces/dev-server.ts"
-import { ProjectWatch } from "./project-watch.ts"
+import { isSameGroup, ProjectWatch } from "./project-watch.ts"
 import { type CallOptions, type CallResult, RemoteClass, SESSIONS_AFTER } from "./remote-class.ts"
 
 /** Options for {@link connectDynamic}. */
@@ -293,7 +293,11 @@ class ProjectClient implements DynamicClient {
   /** Takes over a new description, and closes the clients of groups that no longer exist. */
   #follow(): void {
     for (const [name, client] of this.#groups) {
-      if (this.#project.descriptorOf(name)?.logIds.join() === client.group.logIds.join()) continue
+      const group = this.#project.descriptorOf(name)
+      if (group !== undefined && isSameGroup(group, client.group)) {
+        client.follow(group)
+        continue
+      }
       this.#groups.delete(name)
       client.close()
     }

@@ -1,15 +1,8 @@
-import {
-  type ActorDefinition,
-  actorRowId,
-  type KeyPage as ReplicaKeyPage,
-  KEYS_CALL_KEY,
-  KEYS_METHOD,
-} from "@lockstep/actor"
-import { encode, InvalidArgument, Overloaded, Partition, sliceOf } from "@lockstep/core"
-import { bucketOfRow, type ReplicationMode } from "@lockstep/replication"
+import { actorRowId, type KeyPage as ReplicaKeyPage } from "@lockstep/actor"
+import { InvalidArgument, Overloaded, Partition, type Partitioning } from "@lockstep/core"
+import { bucketOfRow, ListingPosition } from "@lockstep/replication"
 import type { GroupClient } from "../client/group-client.ts"
-import { checkReplicasList } from "../client/key-listing.ts"
-import { defaultReadConsistencyOf } from "../classes/hosting.ts"
+import { type ListedClass, positionAfter, requestKeys } from "../client/key-listing.ts"
 
 /** Options for {@link DynamicClient.keys}. */
 export interface KeyPageOptions {
@@ -33,63 +26,69 @@ const LIMIT_MAX = 1000
 /** A search for a rare prefix returns after this time, with a cursor. */
 const SEARCH_MS = 2000
 
-/** A place in a listing. `at` is a cursor of the replicas, which is empty at the start of a partition. */
-interface Position {
-  readonly partition: number
-  readonly at: string
-}
-
 /** Reads one page of keys. The cursor holds no state of this client, so any client can continue it. */
 export async function readKeyPage(
   client: GroupClient,
-  { definition, mode }: { readonly definition: ActorDefinition; readonly mode: ReplicationMode },
+  listed: ListedClass,
   { cursor, limit = 100, prefix = "" }: KeyPageOptions,
 ): Promise<KeyPage> {
-  const [{ type }, { partitions }] = [definition, client.group]
+  const [{ type }, { mode }] = [listed.definition, listed]
   if (!Number.isInteger(limit) || limit < 1 || limit > LIMIT_MAX)
     throw new InvalidArgument(
       `the keys of ${type}`,
       `the limit must be an integer from 1 to ${LIMIT_MAX}, but is ${limit}`,
     )
-  const start = decodeCursor(cursor ?? "")
-  if (start === undefined || start.partition >= partitions)
+  const start = await positionOf(cursor ?? "", client, listed)
+  if (start === undefined)
     throw new InvalidArgument(`the keys of ${type}`, "the cursor is not from a page of keys")
-  const callee = { definition, member: KEYS_METHOD, key: KEYS_CALL_KEY }
-  const reads = mode.traits.executes === "all" ? undefined : defaultReadConsistencyOf(mode)
   const [keys, untilMs]: [Array<string>, number] = [[], performance.now() + SEARCH_MS]
-  for (let position = start; position.partition < partitions;) {
-    const { partition, at } = position
-    const paused = { keys, cursor: encodeCursor(position) }
+  for (let position = start; position.request !== undefined;) {
+    const paused = { keys, cursor: cursorOf(position) }
     if (position !== start && performance.now() > untilMs) return paused
-    let page: ReplicaKeyPage
+    let page: ReplicaKeyPage | Partitioning
     try {
-      await checkReplicasList(client, { type, partition: Partition(partition) }, mode)
-      page = (await client
-        .partitionClientOf(mode, Partition(partition))
-        .invoke(callee, sliceOf(encode([at])), reads)) as ReplicaKeyPage // the query's result
+      page = await requestKeys(client, listed, position.request)
     } catch (cause) {
       if (cause instanceof Overloaded && position !== start) return paused // keeps the progress under a rate limit
       throw cause
     }
-    for (const key of page.keys) {
+    for (const key of "keys" in page ? page.keys : []) {
       if (!key.startsWith(prefix)) continue
       // One more key exists, so the page that the cursor names is not empty.
-      if (keys.length === limit) return { keys, cursor: encodeCursor(position) }
+      if (keys.length === limit) return { keys, cursor: cursorOf(position) }
       keys.push(key)
-      position = { partition, at: `${(mode.listingBucketOf ?? bucketOfRow)(actorRowId(type, key))}:${key}` } // see `keyPageAt`
+      position = position.after(`${(mode.listingBucketOf ?? bucketOfRow)(actorRowId(type, key))}:${key}`) // see `keyPageAt`
     }
-    position = page.next === null ? { partition: partition + 1, at: "" } : { partition, at: page.next }
+    position = positionAfter(position, page, listed)
   }
   return { keys }
 }
 
-function encodeCursor({ partition, at }: Position): string {
-  return Buffer.from(`${partition}:${at}`).toString("base64url")
+function cursorOf(position: ListingPosition): string {
+  return Buffer.from(position.format()).toString("base64url")
 }
 
-function decodeCursor(cursor: string): Position | undefined {
-  if (cursor === "") return { partition: 0, at: "" }
-  const [, partition, at = ""] =
-    /^(\d{1,9}):(\d{1,4}:.*)?$/s.exec(Buffer.from(cursor, "base64url").toString()) ?? []
-  return partition === undefined ? undefined : { partition: Number(partition), at }
+/** Returns undefined unless the cursor fits the group. A log that it names may belong to a cancelled split. */
+async function positionOf(
+  cursor: string,
+  client: GroupClient,
+  listed: ListedClass,
+): Promise<ListingPosition | undefined> {
+  if (cursor === "") return ListingPosition.start(client.group.partitions)
+  const text = Buffer.from(cursor, "base64url").toString()
+  // A count of 0 is outdated after any split, so partition 0 then states the group's.
+  const splitCount = async (): Promise<number | undefined> => {
+    const page = await requestKeys(client, listed, { partition: Partition(0), partitions: 0, at: "" })
+    return "keys" in page ? undefined : page.partitions
+  }
+  const [, partition, at = ""] = /^(\d{1,9}):(\d{1,4}:.*)?$/s.exec(text) ?? []
+  if (partition === undefined) {
+    const position = ListingPosition.parse(text)
+    const fits = position?.fits(client.partitions) || position?.fits((await splitCount()) ?? 1)
+    return fits ? position : undefined
+  }
+  // A cursor of Lockstep 0.1.0 does not state its count, so it ends with the first split.
+  const { partitions } = client.group
+  if (Number(partition) >= partitions || (await splitCount()) !== undefined) return undefined
+  return ListingPosition.start(partitions, Partition(Number(partition))).after(at)
 }

@@ -145,8 +145,10 @@ export class ProjectWatch {
           name,
           watch.classes.map((one) => apiClassOf(one, name).name),
         )
-      if (group?.logIds.join() === watch.group.logIds.join()) watch.group = group
-      else if (this.#watches.delete(name)) watch.close()
+      if (group === undefined || !isSameGroup(group, watch.group)) {
+        this.#watches.delete(name)
+        watch.close()
+      } else if (group.partitions >= watch.group.partitions) watch.group = group // operators that overlap may lower the count briefly
     }
     for (const name of members.keys()) this.#lost.delete(name)
     for (const [name, group] of members)
@@ -192,6 +194,11 @@ export class ProjectWatch {
 /** Whether a client finds the group by the name of the default group alone. */
 export function isFoundByName(group: string, defaultGroup: string): boolean {
   return group === defaultGroup || derivedKindOf(group, defaultGroup, []) !== undefined
+}
+
+/** Whether two descriptors differ at most by splits, which only add logs. */
+export function isSameGroup(one: GroupDescriptor, other: GroupDescriptor): boolean {
+  return one.logIds.every((logId, index) => logId === (other.logIds[index] ?? logId))
 }
 
 function apiGroupOf({ group, problem }: GroupWatch): ApiGroup {

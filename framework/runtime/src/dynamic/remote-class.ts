@@ -94,7 +94,8 @@ export class RemoteClass {
     const [sender, { routesRevision }] = [this.#senderOf(key), client]
     const { session: text = "" } = options
     const session = text === "" ? NO_SESSION : readSession(member, text, () => new CallSession(text))
-    const part = session.partOf(client.group, sender.partition)
+    const parts = session.partsOf(client.group)
+    const part = parts?.get(sender.partition)
     const isAdopted = part === undefined || readSession(member, text, () => sender.adopt(part))
     const nextSession = (): string => {
       const owner = routesRevision === client.routesRevision ? sender : this.#senderOf(key)
@@ -109,10 +110,11 @@ export class RemoteClass {
           throw cause
         },
       )
-    if (isAdopted) return send(reads)
+    const isCovered = isAdopted && !client.hasUnknownChild(sender.partition, parts)
+    if (isCovered) return send(reads)
     // A command or a linearizable query sees every write, whatever the token says.
     if (mode.traits.reads.includes("linearizable")) return send(reads && "linearizable")
-    return this.#adopt(sender, part).then(() => send(reads))
+    return isAdopted ? send(reads) : this.#adopt(sender, part).then(() => send(reads))
   }
 
   #senderOf(key: string): PartitionClient {

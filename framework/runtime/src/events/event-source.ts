@@ -1,13 +1,11 @@
-import type { ClientId, ReplicaId, Roster, Partitioning } from "@lockstep/core"
-import type { SubscriberInput, SubscriberOutput } from "@lockstep/replication"
+import type { ClientId, ReplicaId } from "@lockstep/core"
+import type { KnownPartitions, SubscriberInput, SubscriberOutput } from "@lockstep/replication"
 
 /** The way from a client to the events of one group: NATS, or an outbox in memory. */
 export interface EventSource {
   readonly client: ClientId
-  readonly partitioning: Partitioning
-  /** The id and the latest known roster of each partition's log. */
-  readonly logIds: ReadonlyArray<string>
-  readonly rosters: ReadonlyArray<Roster>
+  /** The listeners receive `Expanded` when a split has changed it. */
+  readonly known: KnownPartitions
   /** The time that a subscription may take to start. */
   readonly deadlineMs: number
   /** Returns the quorum that the voters' contracts require for a class. */

@@ -5,6 +5,7 @@ import {
   DEFAULT_CLIENT_LIMITS,
   EventServer,
   type EventServerOutput,
+  type KnownPartitions,
   type ServedEvents,
 } from "@lockstep/replication"
 import { type EventLink, type EventListener, type EventSource, OTHER_SUBSCRIPTIONS } from "./event-source.ts"
@@ -12,9 +13,7 @@ import { type EventLink, type EventListener, type EventSource, OTHER_SUBSCRIPTIO
 /** Serves the events of an outbox in this process, as if every voter of one partition had that outbox. */
 export class InMemoryEventSource implements EventSource {
   readonly client: ClientId
-  readonly partitioning = { partitions: 1 }
-  readonly logIds = [LOG_ID]
-  readonly rosters
+  readonly known: KnownPartitions
   readonly deadlineMs = DEFAULT_CLIENT_LIMITS.deadlineMs
   readonly #served: ServedEvents
   readonly #servers: ReadonlyMap<ReplicaId, EventServer>
@@ -31,7 +30,7 @@ export class InMemoryEventSource implements EventSource {
     const voters = Array.from({ length: Math.max(1, ...sizes) }, (_, index) => ReplicaId(`r${index}`))
     const served = { partition: Partition(0), logId: LOG_ID, definitions, callers: "named" } as const
     this.client = ClientId(options.client)
-    this.rosters = [initialRoster(voters)]
+    this.known = { logIds: [LOG_ID], rosters: [initialRoster(voters)] }
     this.#served = { log, position: 0, committed: 0, epoch: 1 }
     this.#servers = new Map(voters.map((voter) => [voter, new EventServer(served)]))
   }

@@ -67,7 +67,7 @@ interface Feed {
   close(): void
 }
 
-type FeedOptions = Pick<EventSubscriberOptions, "type" | "after" | "logIds" | "quorumOf">
+type FeedOptions = Pick<EventSubscriberOptions, "type" | "after" | "quorumOf">
 
 /** Performs the I/O for one subscriber. Polls only until it has started, and while its consumer waits. */
 export class Subscription<Event> implements EventSubscription<Event> {
@@ -135,10 +135,10 @@ export class Subscription<Event> implements EventSubscription<Event> {
   #open(source: EventSource): void {
     if (this.#ended !== undefined) return
     const { type, key, after, quorum, isVoted } = this.#request
-    const { logIds, deadlineMs } = source
+    const { deadlineMs } = source
     const quorumOf = (voters: ReadonlyArray<ReplicaId>): number =>
       isVoted ? Math.max(quorum, source.votesFor(type, voters)) : quorum
-    const options = { type, after, logIds, quorumOf }
+    const options = { type, after, quorumOf }
     this.#running =
       key === undefined ? this.#openClass(source, options) : this.#openKey(source, { ...options, key })
     const onLate = (): void =>
@@ -148,8 +148,8 @@ export class Subscription<Event> implements EventSubscription<Event> {
   }
 
   #openClass(source: EventSource, options: FeedOptions): Feed {
-    const [{ client, rosters }, subscription] = [source, nextSubscriptionId()]
-    const subscriber = new EventSubscriber({ ...options, client, subscription, rosters })
+    const [{ client, known }, subscription] = [source, nextSubscriptionId()]
+    const subscriber = new EventSubscriber({ ...options, ...known, client, subscription })
     const handle = (input: SubscriberInput): void => {
       subscriber.handle(input)
       this.#advance()
@@ -166,8 +166,19 @@ export class Subscription<Event> implements EventSubscription<Event> {
   #openKey(source: EventSource, options: FeedOptions & { readonly key: string }): Feed {
     const watches = Watches.of(source)
     const watcher = watches.watcherOf(options)
-    const subscriber = new KeySubscriber({ ...options, watcher, onChange: () => this.#advance() })
-    const release = watches.use((error) => this.#end(error))
+    const subscriber = new KeySubscriber({
+      ...options,
+      ...source.known,
+      watcher,
+      onChange: () => this.#advance(),
+    })
+    const release = watches.use({
+      onError: (error) => this.#end(error),
+      onExpanded: () => {
+        subscriber.follow(watches.watcherOf(options), source.known)
+        this.#advance()
+      },
+    })
     const close = (): void => {
       subscriber.withdraw()
       release()

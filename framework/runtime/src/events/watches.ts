@@ -1,6 +1,13 @@
 import { invariant, partitionOf } from "@lockstep/core"
-import { Watcher } from "@lockstep/replication"
+import { statedCountOf, Watcher } from "@lockstep/replication"
 import { type EventLink, type EventSource, nextSubscriptionId, OTHER_SUBSCRIPTIONS } from "./event-source.ts"
+
+/** A subscription or a wait that has questions at the watchers. */
+interface WatchUser {
+  readonly onError: (error: unknown) => void
+  /** The watchers have been dropped, because the group has split. The user must ask at a new one. */
+  readonly onExpanded: () => void
+}
 
 /** Performs the I/O for the watchers of one source. All keyed subscriptions and waits for runs share them. */
 export class Watches {
@@ -9,7 +16,7 @@ export class Watches {
   readonly #link: EventLink
   /** The watchers, one for each partition and class. */
   readonly #watchers = new Map<string, Watcher>()
-  readonly #users = new Set<(error: unknown) => void>()
+  readonly #users = new Set<WatchUser>()
   #timer: NodeJS.Timeout | undefined
   #isPollDue = false
 
@@ -23,17 +30,19 @@ export class Watches {
     this.#source = source
     this.#link = source.open(OTHER_SUBSCRIPTIONS, {
       handle: (input) => {
+        if (input._tag === "Expanded") return this.#expand()
         const nowMs = performance.now()
         for (const watcher of this.#watchers.values()) watcher.handle(input, nowMs)
         this.#pollSoon()
       },
-      end: (error) => this.#users.forEach((onError) => onError(error)),
+      end: (error) => this.#users.forEach(({ onError }) => onError(error)),
     })
   }
 
   watcherOf(actor: { readonly type: string; readonly key: string }): Watcher {
-    const [{ type }, { client, partitioning, logIds, rosters }] = [actor, this.#source]
-    const partition = partitionOf(actor, partitioning)
+    const [{ type }, { client, known }] = [actor, this.#source]
+    const { logIds, rosters, tags } = known
+    const partition = partitionOf(actor, { partitions: logIds.length, tags })
     const [name, logId, roster] = [`${partition} ${type}`, logIds[partition], rosters[partition]]
     invariant(logId !== undefined && roster !== undefined, "each partition has a log and a roster")
     const watcher =
@@ -44,6 +53,7 @@ export class Watches {
         partition,
         logId,
         roster,
+        partitions: statedCountOf(known),
         nextId: nextSubscriptionId,
         onAsk: () => this.#pollSoon(),
       })
@@ -51,13 +61,18 @@ export class Watches {
     return watcher
   }
 
-  /** Registers a user for the source's failures. It must call the result when it has withdrawn its last question. */
-  use(onError: (error: unknown) => void): () => void {
-    this.#users.add(onError)
+  /** Registers a user. It must call the result when it has withdrawn its last question. */
+  use(user: WatchUser): () => void {
+    this.#users.add(user)
     return () => {
-      this.#users.delete(onError)
+      this.#users.delete(user)
       if (this.#users.size === 0) clearTimeout(this.#timer)
     }
+  }
+
+  #expand(): void {
+    this.#watchers.clear()
+    for (const { onExpanded } of this.#users) onExpanded()
   }
 
   #pollSoon(): void {

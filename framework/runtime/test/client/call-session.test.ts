@@ -12,6 +12,6 @@ it("gives each call the token of its own group, partition and position", () => {
     ["b", 1, 2],
   ] as const) {
     const [group, partition, part] = [{ logIds: [logId] }, Partition(index), Buffer.of(position)]
-    expect(new CallSession(shared.with(group, partition, part)).partOf(group, partition)).toEqual(part)
+    expect(new CallSession(shared.with(group, partition, part)).partsOf(group)?.get(partition)).toEqual(part)
   }
 })

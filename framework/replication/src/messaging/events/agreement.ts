@@ -1,6 +1,6 @@
-import { Forbidden, InvalidArgument, type Partition } from "@lockstep/core"
+import { Forbidden, InvalidArgument, type Partition, type Partitioning } from "@lockstep/core"
 import type { ChannelPosition } from "../../outbox/batch.ts"
-import { contradicts, type EventMark, markOf } from "./cursor.ts"
+import { contradicts, type EventMark, type KnownLogs, markOf } from "./cursor.ts"
 import { CursorDiverged, CursorExpired } from "./errors.ts"
 import type { EventReply, WatchAnswer } from "./poll.ts"
 
@@ -28,6 +28,24 @@ export function agreedPositionOf(
   quorum: number,
 ): ChannelPosition | undefined {
   return agreedOf(positions, quorum, ({ number, timeUs, hash }) => `${number} ${timeUs} ${hash}`)
+}
+
+/** Returns the partitioning that a quorum states, unless the reader has stated that count or a higher one. */
+export function agreedSplitOf(
+  replies: ReadonlyArray<EventReply>,
+  quorum: number,
+  statedCount = 0,
+): Partitioning | undefined {
+  const hints = replies.flatMap((reply) =>
+    reply._tag === "Moved" && reply.partitions > statedCount ? reply : [],
+  )
+  const agreed = agreedOf(hints, quorum, ({ partitions, tags }) => `${partitions} ${tags}`)
+  return agreed && { partitions: agreed.partitions, tags: agreed.tags }
+}
+
+/** Returns the number of partitions that a client's polls state. */
+export function statedCountOf({ logIds, hasSplit }: KnownLogs): number | undefined {
+  return hasSplit === true ? logIds.length : undefined
 }
 
 /** Returns the batch at which to begin. `heads` has the last batch of each voter when it first answered. */

@@ -4,7 +4,9 @@ import type { ChannelPosition } from "../../outbox/batch.ts"
 // Users store cursors, so this format must stay readable:
 //
 //   e1:<class>:<tag of the logs>:<tag of the key, if any>:<mark>,<mark>,…
+//   e2:<class>:<tag of the first log>:<tag of the key, if any>:<number of partitions>:<mark>,<mark>,…
 //
+// The second form is written once the group has split. A client that knows fewer logs can still check its tag.
 // There is one mark for each partition, or one for the key's partition: <number>-<unread>-<timeUs>-<hash>.
 
 /** A reader's place in one partition: in or just after the batch with this number. */
@@ -22,7 +24,18 @@ interface EventCursor {
   readonly logsTag: string
   /** Empty unless the cursor is from a subscription to one key. */
   readonly keyTag: string
+  /** The number of partitions that the cursor's writer knew. Undefined in the first form. */
+  readonly partitions: number | undefined
   readonly marks: ReadonlyArray<EventMark>
+}
+
+/** A group's partitions, as far as a client knows them. */
+export interface KnownLogs {
+  /** The id of each partition's log. */
+  readonly logIds: ReadonlyArray<string>
+  readonly tags?: boolean | undefined
+  /** Whether a quorum has said that the group has split. */
+  readonly hasSplit?: boolean | undefined
 }
 
 /** The events that a subscription reads. */
@@ -34,11 +47,26 @@ export interface EventSelection {
 const TAG_LENGTH = 16
 const NUMBER = "([0-9a-z]{1,11})"
 const MARK = new RegExp(`^${NUMBER}-${NUMBER}-${NUMBER}-([0-9a-f]{${TAG_LENGTH}})$`)
-const CURSOR = new RegExp(`^e1:([\\w./-]{1,128}):([0-9a-f]{${TAG_LENGTH}}):([0-9a-f]{${TAG_LENGTH}})?:(.+)$`)
+const TAG = `([0-9a-f]{${TAG_LENGTH}})`
+const CURSOR = new RegExp(`^e([12]):([\\w./-]{1,128}):${TAG}:${TAG}?:(?:([1-9]\\d{0,2}):)?(.+)$`)
 
 /** Returns the part of a cursor that precedes its marks. */
-export function cursorPrefixOf({ type, key }: EventSelection, logIds: ReadonlyArray<string>): string {
-  return `e1:${type}:${logsTagOf(logIds)}:${keyTagOf(key)}:`
+export function cursorPrefixOf({ type, key }: EventSelection, { logIds, hasSplit }: KnownLogs): string {
+  return hasSplit === true
+    ? `e2:${type}:${logsTagOf(logIds.slice(0, 1))}:${keyTagOf(key)}:${logIds.length}:`
+    : `e1:${type}:${logsTagOf(logIds)}:${keyTagOf(key)}:`
+}
+
+/** Returns the number of partitions under which a cursor was made, or undefined if it is from other logs. */
+export function countOfCursor(
+  { logsTag, partitions }: EventCursor,
+  logIds: ReadonlyArray<string>,
+): number | undefined {
+  if (partitions !== undefined) return logsTag === logsTagOf(logIds.slice(0, 1)) ? partitions : undefined
+  // A split multiplies the number, and keeps the existing logs.
+  for (let count = logIds.length; count > 0; count--)
+    if (logIds.length % count === 0 && logsTag === logsTagOf(logIds.slice(0, count))) return count
+  return undefined
 }
 
 export function formatMark({ number, unread, timeUs, hash }: EventMark): string {
@@ -65,16 +93,20 @@ export function contradicts(position: ChannelPosition, mark: EventMark): boolean
   return position.number < mark.number && position.timeUs >= mark.timeUs
 }
 
-export function logsTagOf(logIds: ReadonlyArray<string>): string {
+function logsTagOf(logIds: ReadonlyArray<string>): string {
   return digest(logIds.join("\0")).slice(0, TAG_LENGTH)
 }
 
 /** Throws InvalidArgument unless `text` is a cursor from which this selection can be read. */
 export function parseEventCursor(text: unknown, { type, key }: EventSelection): EventCursor {
-  const [, ownType, logsTag = "", keyTag = "", rest = ""] =
+  const [, form, ownType, logsTag = "", keyTag = "", count, rest = ""] =
     (typeof text === "string" && CURSOR.exec(text)) || []
   const marks = rest.split(",").map(parseMark)
-  if (ownType === undefined || !marks.every((mark) => mark !== undefined))
+  const partitions = count === undefined ? undefined : Number(count)
+  const isWhole =
+    form === (count === undefined ? "1" : "2") &&
+    (keyTag === "" ? (partitions ?? marks.length) : 1) === marks.length
+  if (!isWhole || !marks.every((mark) => mark !== undefined))
     throw new InvalidArgument(
       type,
       `\`after\` must be "oldest", undefined, or the unchanged \`cursor\` of an event; got ${describe(text)}`,
@@ -86,7 +118,7 @@ export function parseEventCursor(text: unknown, { type, key }: EventSelection): 
       type,
       "the cursor in `after` is from a subscription to one key, and resumes only a subscription with the same `key`",
     )
-  return { logsTag, keyTag, marks }
+  return { logsTag, keyTag, partitions, marks }
 }
 
 function parseMark(text: string): EventMark | undefined {

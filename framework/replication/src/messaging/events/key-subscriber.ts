@@ -1,6 +1,6 @@
-import { asBuffer, type Partition } from "@lockstep/core"
+import { asBuffer, type Partition, partitionOf } from "@lockstep/core"
 import type { ChannelPosition } from "../../outbox/batch.ts"
-import { cursorPrefixOf, type EventMark, formatMark, markOf } from "./cursor.ts"
+import { cursorPrefixOf, type EventMark, formatMark, type KnownLogs, markOf } from "./cursor.ts"
 import { CursorDiverged, CursorExpired } from "./errors.ts"
 import type { KeyEvent, WatchAnswer, WatchQuestion } from "./poll.ts"
 import { type EventSubscriberOptions, startsOf, type VotedEvent } from "./subscriber.ts"
@@ -15,15 +15,19 @@ import {
 } from "./agreement.ts"
 import type { AskedQuestion, Asker, Watcher } from "./watcher.ts"
 
-interface KeySubscriberOptions extends Pick<
-  EventSubscriberOptions,
-  "type" | "after" | "logIds" | "quorumOf"
-> {
+interface KeySubscriberOptions
+  extends Pick<EventSubscriberOptions, "type" | "after" | "quorumOf">, KnownLogs {
   readonly key: string
   /** The watcher of the actor's class and partition. */
   readonly watcher: Watcher
   /** This callback runs when `start`, `error` or the result of `take()` may have changed. */
   readonly onChange?: () => void
+}
+
+interface Place {
+  readonly type: string
+  readonly partition: Partition
+  readonly start: ReaderStart
 }
 
 /**
@@ -33,11 +37,14 @@ interface KeySubscriberOptions extends Pick<
  */
 export class KeySubscriber {
   readonly #options: KeySubscriberOptions
-  readonly #place: { readonly type: string; readonly partition: Partition; readonly start: ReaderStart }
-  readonly #prefix: string
+  #watcher: Watcher
+  #place: Place
+  #prefix: string
   readonly #queue: Array<VotedEvent> = []
   /** The place after the last accepted event. Undefined until the start is located. */
   #mark: EventMark | undefined
+  /** A batch up to which the voters of an earlier watcher have found no further event. */
+  #quiet = 0
   #start: string | undefined
   #hasRead = false
   #error: SubscriptionError | undefined
@@ -48,10 +55,10 @@ export class KeySubscriber {
 
   /** Throws InvalidArgument if `after` is not a cursor for these events. */
   constructor(options: KeySubscriberOptions) {
-    const { partition } = options.watcher
     this.#options = options
-    this.#place = { type: options.type, partition, start: startsOf(options)(partition) }
-    this.#prefix = cursorPrefixOf(options, options.logIds)
+    this.#watcher = options.watcher
+    this.#place = this.#placeIn(options)
+    this.#prefix = cursorPrefixOf(options, options)
   }
 
   /** The cursor at which the subscription begins. Undefined until a quorum has confirmed it. */
@@ -68,18 +75,32 @@ export class KeySubscriber {
     return this.#queue.shift()
   }
 
+  /**
+   * Continues at the actor's watcher under a new number of partitions. Call `ask()` afterwards. All that the subscriber
+   * has learnt precedes the split, so it also holds in a child's copy of the events.
+   */
+  follow(watcher: Watcher, known: KnownLogs): void {
+    const read = this.#asked?.current()
+    if (read?._tag === "Read") this.#quiet = read.quiet
+    this.withdraw()
+    this.#watcher = watcher
+    this.#place = this.#placeIn(known)
+    this.#prefix = cursorPrefixOf(this.#options, known)
+  }
+
   /** Asks for the start or for the next events, unless a question is open. */
   ask(): void {
     if (this.#asked !== undefined || this.#error !== undefined) return
     if (this.#mark === undefined) return this.#locate(numberToLocate(this.#place.start, [], 1), new Map())
-    this.#ask({ _tag: "Read", key: this.#options.key, after: this.#mark, quiet: 0 }, (answers, quorum) =>
-      this.#read([...answers.values()], quorum),
+    this.#ask(
+      { _tag: "Read", key: this.#options.key, after: this.#mark, quiet: this.#quiet },
+      (answers, quorum) => this.#read([...answers.values()], quorum),
     )
   }
 
   /** Reports a cursor after the batches in which a quorum has found no event of the actor, unless an event comes first. */
   advance(onCursor: (cursor: string) => void): void {
-    const [read, { watcher, quorumOf }] = [this.#asked?.current(), this.#options]
+    const [read, { quorumOf }] = [this.#asked?.current(), this.#options]
     if (read?._tag !== "Read" || this.#queue.length > 0) return
     if (read.quiet <= Math.max(read.after.number, this.#advanced)) return
     const onAnswers: Asker["onAnswers"] = (answers, quorum) => {
@@ -91,7 +112,7 @@ export class KeySubscriber {
       onCursor(this.#prefix + formatMark(markOf(agreed)))
     }
     this.#advancing?.withdraw()
-    this.#advancing = watcher.ask({ _tag: "Locate", number: read.quiet }, { quorumOf, onAnswers })
+    this.#advancing = this.#watcher.ask({ _tag: "Locate", number: read.quiet }, { quorumOf, onAnswers })
   }
 
   /** Withdraws the open questions. */
@@ -101,10 +122,16 @@ export class KeySubscriber {
     this.#asked = this.#advancing = undefined
   }
 
+  #placeIn(known: KnownLogs): Place {
+    const [{ type, key }, { count, at }] = [this.#options, startsOf(this.#options, known)]
+    const start = at(partitionOf({ type, key }, { partitions: count, tags: known.tags }))
+    return { type, partition: this.#watcher.partition, start }
+  }
+
   #ask(question: WatchQuestion, decide: Asker["onAnswers"]): void {
-    const { type, watcher, quorumOf, onChange } = this.#options
+    const { type, quorumOf, onChange } = this.#options
     this.withdraw()
-    this.#asked = watcher.ask(question, {
+    this.#asked = this.#watcher.ask(question, {
       quorumOf,
       onAnswers: (answers, quorum) => {
         const before = this.#mark

@@ -1,4 +1,10 @@
-import { type Partition, type ReplicaId, type Roster, unlessMalformed } from "@lockstep/core"
+import {
+  type Partition,
+  type Partitioning,
+  type ReplicaId,
+  type Roster,
+  unlessMalformed,
+} from "@lockstep/core"
 import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
 import { type ChannelPosition, type MessageBatch, readBatch } from "../../outbox/batch.ts"
 import { contradicts, type EventMark, lastReadOf, markOf } from "./cursor.ts"
@@ -8,6 +14,7 @@ import { type EventPoll, type EventReply, POLL_HOLD_MS } from "./poll.ts"
 import {
   agreedOf,
   agreedPositionOf,
+  agreedSplitOf,
   LATEST,
   numberToLocate,
   type ReaderStart,
@@ -27,8 +34,11 @@ export interface PartitionReaderOptions {
 
 /** The actions that a reader asks for. */
 interface ReaderPort {
+  /** The number of partitions that the polls state. */
+  readonly statedCount: number | undefined
   send(voter: ReplicaId, poll: Pick<EventPoll, "_tag" | "number">): void
   refreshRoster(): void
+  expand(stated: Partitioning): void
 }
 
 /** The exchange with one voter. */
@@ -55,6 +65,7 @@ export class PartitionReader {
   readonly #options: PartitionReaderOptions
   readonly #voters = new Map<string, VoterState>()
   readonly #refreshes = new RosterRefreshBackoff()
+  readonly #expansions = new RosterRefreshBackoff()
   #roster: Roster
   #suspectsRoster = false
   /** The place after the last event that was taken. Undefined until the start is located. */
@@ -103,9 +114,26 @@ export class PartitionReader {
     this.#decide()
   }
 
+  /**
+   * Returns the reader of a partition that has taken actors from this one. The mark precedes the split, so it is also
+   * a place in the child's copy of the events.
+   */
+  childAt(child: Pick<PartitionReaderOptions, "partition" | "roster">): PartitionReader {
+    const [mark, { start }] = [this.#mark, this.#options]
+    const isAtStart = mark === undefined || (start === "oldest" && !this.#hasRead)
+    const reader = new PartitionReader({
+      ...this.#options,
+      ...child,
+      start: isAtStart ? start : { ...mark, isForeign: false },
+    })
+    reader.#mark = mark
+    return reader
+  }
+
   /** Forgets the polls in flight, because their replies may be lost. */
   reconnected(): void {
     for (const state of this.#voters.values()) state.sent = undefined
+    this.#expansions.reset()
   }
 
   receive(from: string, reply: EventReply): void {
@@ -128,12 +156,14 @@ export class PartitionReader {
   poll(nowMs: number, port: ReaderPort): void {
     if (this.#error !== undefined) return
     const [{ voters }, number] = [this.#roster, this.#wanted]
-    const answering = voters.filter((voter) => this.#stateOf(voter).reply !== undefined).length
+    const replies = voters.flatMap((voter) => this.#stateOf(voter).reply ?? [])
+    const stated = agreedSplitOf(replies, this.#quorum, port.statedCount)
+    if (stated !== undefined && this.#expansions.tryRefresh(nowMs)) port.expand(stated)
     for (const voter of voters) {
       const state = this.#stateOf(voter)
       if (nowMs < this.#dueMsOf(state)) continue
       if (state.sent?.isAnswered === false) {
-        if (state.reply !== undefined || answering < this.#quorum) this.#suspectsRoster = true
+        if (state.reply !== undefined || replies.length < this.#quorum) this.#suspectsRoster = true
         state.reply = undefined
       }
       state.sent = { number, atMs: nowMs, isAnswered: false }

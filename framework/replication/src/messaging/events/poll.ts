@@ -2,6 +2,7 @@ import { unlessMalformed } from "@lockstep/core"
 import {
   bytes,
   client,
+  type Codec,
   type CodecValue,
   decode,
   encode,
@@ -61,9 +62,25 @@ const pollCodec = union(WireFormatByte.EventPoll, {
   Watch: { ...sender, sequence: varint, asked: list(pair(varint, questionCodec)), withdrawn: list(varint) },
 })
 
+type CountedPoll = CodecValue<typeof pollCodec> & {
+  /** The number of partitions that the client knows. Earlier versions cannot read it, so it is sent only after a split. */
+  readonly partitions?: number | undefined
+}
+
+const countedPollCodec: Codec<CountedPoll> = {
+  write(to, poll) {
+    pollCodec.write(to, poll)
+    if (poll.partitions !== undefined) to.varint(poll.partitions)
+  },
+  read(from) {
+    const poll = pollCodec.read(from)
+    return from.remaining === 0 ? poll : { ...poll, partitions: from.varint() }
+  },
+}
+
 /** A subscriber's request to one replica. It replaces the subscription's earlier request. */
-export type EventPoll = Exclude<CodecValue<typeof pollCodec>, WatchPoll>
-export type WatchPoll = Extract<CodecValue<typeof pollCodec>, { readonly _tag: "Watch" }>
+export type EventPoll = Exclude<CountedPoll, WatchPoll>
+export type WatchPoll = Extract<CountedPoll, { readonly _tag: "Watch" }>
 
 /** `epoch` tells the subscriber to look for a new roster. */
 const addressed = { subscription: varint, partition: varint, epoch: varint }
@@ -90,6 +107,8 @@ const replyCodec = union(WireFormatByte.EventReply, {
   },
   /** The replica has forgotten the watch, or has no room for it. */
   Closed: { ...addressed, isFull: flag },
+  /** The partition has split, and the poll states a lower number of partitions than this, or none. */
+  Moved: { ...addressed, partitions: varint, tags: flag },
 })
 
 /** A replica's answer to a poll. It states facts, from which the subscriber draws the conclusions. */
@@ -102,12 +121,12 @@ export const POLL_HOLD_MS = 2000
 export const FORGET_MS = 3 * POLL_HOLD_MS
 
 export function encodeEventPoll(poll: EventPoll | WatchPoll): Buffer {
-  return encode(pollCodec, poll)
+  return encode(countedPollCodec, poll)
 }
 
 /** Returns undefined if the bytes are malformed. */
 export function decodeEventPoll(encoded: Uint8Array): EventPoll | WatchPoll | undefined {
-  return unlessMalformed(() => decode(pollCodec, encoded))
+  return unlessMalformed(() => decode(countedPollCodec, encoded))
 }
 
 export function encodeEventReply(reply: EventReply): Buffer {

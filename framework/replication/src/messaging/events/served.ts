@@ -9,7 +9,7 @@ import {
 import type { ChannelPosition } from "../../outbox/batch.ts"
 import type { EventLog } from "../../outbox/event-log.ts"
 import type { Runs } from "../../outbox/runs.ts"
-import type { ReplicaStatus } from "../../protocol/status.ts"
+import type { ReplicaStatus, SplitView } from "../../protocol/status.ts"
 import type { EventPoll, WatchAnswer } from "./poll.ts"
 
 export interface EventServerOptions {
@@ -17,6 +17,7 @@ export interface EventServerOptions {
   readonly logId: string
   readonly definitions: ReadonlyMap<string, ActorDefinition>
   readonly callers?: CallerIdentityMode
+  /** Applies while the replica has no state of splits. */
   readonly ownership?: Ownership | undefined
 }
 
@@ -30,6 +31,7 @@ export interface ServedEvents {
   /** The position up to which results may leave the replica. Undefined while it may release none. */
   readonly committed: number | undefined
   readonly epoch: number
+  readonly split?: Pick<SplitView, "ownership" | "isCommitted"> | undefined
 }
 
 /** A reply, for the client's vote subject. */
@@ -49,6 +51,7 @@ export function servedEventsOf(status: ReplicaStatus): ServedEvents {
       position: view.position,
       committed: view.committed,
       epoch,
+      split: status.split?.(),
     }
   // A replica without messaging refuses subscribers, but only if its classes are the ones that count.
   const isCurrent = status.caughtUp && status.build?.executes !== false && status.term?.isPrimary !== false
@@ -60,18 +63,30 @@ export function isInterrupted(before: ServedEvents | undefined, served: ServedEv
   return before?.log !== served.log || (before?.committed === undefined) !== (served.committed === undefined)
 }
 
+/** Returns the group's number of partitions if this partition has split, and otherwise 0. */
+export function splitCountOf({ split }: ServedEvents): number {
+  return split?.ownership?.hasSplit === true ? split.ownership.partitioning.partitions : 0
+}
+
+/** Whether the poll's sender may be unaware of some of the partition's children, and would miss their events. */
+export function isOutdated({ partitions = 0 }: Pick<EventPoll, "partitions">, served: ServedEvents): boolean {
+  return partitions < splitCountOf(served)
+}
+
 /** Returns undefined if the client may read the events of this class. */
 export function refusalOf(
   { client, type }: Pick<EventPoll, "client" | "type">,
-  { definitions, callers, ownership }: EventServerOptions,
+  options: EventServerOptions,
+  served?: ServedEvents,
 ): Extract<WatchAnswer, { readonly _tag: "UnknownClass" | "Forbidden" }> | undefined {
+  const [{ definitions, callers }, ownership] = [options, served?.split?.ownership ?? options.ownership]
   const definition = definitions.get(type)
   if (definition?.messaging !== true) return { _tag: "UnknownClass" }
   // Such a client could wait for one actor's events in the wrong partition, and its poll does not name the actor.
   if (ownership !== undefined && !clientReads(client, "Moved"))
     return {
       _tag: "Forbidden",
-      detail: "the group has placement tags, so its subscribers need Lockstep 0.2.0 or later",
+      detail: `the group ${ownership.hasSplit ? "has split its partitions" : "has placement tags"}, so its subscribers need Lockstep 0.2.0 or later`,
     }
   const detail = keyListingDenialReason(definition, client, callers)
   return detail === undefined ? undefined : { _tag: "Forbidden", detail }

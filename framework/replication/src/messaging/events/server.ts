@@ -1,3 +1,4 @@
+import { clientReads } from "@lockstep/core"
 import { PACKET_BYTES_MAX } from "../../outbox/batch.ts"
 import {
   decodeEventPoll,
@@ -13,9 +14,11 @@ import {
   type EventServerOutput,
   idOf,
   isInterrupted,
+  isOutdated,
   nearestPositionOf,
   refusalOf,
   type ServedEvents,
+  splitCountOf,
 } from "./served.ts"
 import { WatchServer } from "./watch-server.ts"
 
@@ -81,8 +84,8 @@ export class EventServer {
     const [before, revision] = [this.#scanned, served.log?.revision ?? 0]
     const isStale = isInterrupted(before?.served, served)
     const hasCommitted = this.#awaitsCommit && before?.served.committed !== served.committed
-    if (!isStale && !hasCommitted && before?.revision === revision && nowMs < before.atMs + SCAN_MS)
-      return NONE
+    const isUnchanged = before?.revision === revision && splitCountOf(before.served) === splitCountOf(served)
+    if (!isStale && !hasCommitted && isUnchanged && nowMs < before.atMs + SCAN_MS) return NONE
     this.#scanned = { served, revision, atMs: nowMs }
     this.#awaitsCommit = false
     const turn: Turn = { served, nowMs, outputs: [] }
@@ -103,7 +106,8 @@ export class EventServer {
       if (!isNews && held.poll._tag === "Read" && nowMs < held.sinceMs + POLL_HOLD_MS) return false
       held.answer = { reply, position: served.position }
     }
-    if (held.answer.position > served.committed) {
+    const isTentative = held.answer.reply._tag === "Moved" && served.split?.isCommitted !== true
+    if (isTentative || held.answer.position > served.committed) {
       this.#awaitsCommit = true
       return false
     }
@@ -111,13 +115,16 @@ export class EventServer {
     return true
   }
 
-  #replyTo(
-    { _tag, client, subscription, type, number }: EventPoll,
-    { log, epoch }: ServedEvents,
-  ): EventReply {
+  #replyTo(poll: EventPoll, served: ServedEvents): EventReply {
+    const [{ _tag, subscription, type, number }, { log, epoch, split }] = [poll, served]
     const addressed = { subscription, partition: this.#options.partition, epoch }
     if (log === undefined) return { _tag: "UnknownClass", ...addressed }
-    const refusal = refusalOf({ client, type }, this.#options)
+    // A client that may only wait for runs needs the hint too.
+    if (isOutdated(poll, served) && clientReads(poll.client, "Moved")) {
+      const tags = split?.ownership?.partitioning.tags === true
+      return { _tag: "Moved", ...addressed, partitions: splitCountOf(served), tags }
+    }
+    const refusal = refusalOf(poll, this.#options, served)
     if (refusal !== undefined) return { ...refusal, ...addressed }
     const [{ last }, position] = [log.channelOf(type), nearestPositionOf(log, type, number)]
     const batches: Array<Uint8Array> = []

@@ -1,26 +1,39 @@
-import { type ClientId, InvalidArgument, Partition, type ReplicaId, type Roster } from "@lockstep/core"
 import {
+  type ClientId,
+  InvalidArgument,
+  Partition,
+  type Partitioning,
+  partitionOf,
+  type ReplicaId,
+  type Roster,
+} from "@lockstep/core"
+import {
+  countOfCursor,
   cursorPrefixOf,
   type EventMark,
   type EventSelection,
   formatMark,
-  logsTagOf,
+  type KnownLogs,
   parseEventCursor,
 } from "./cursor.ts"
+import { CursorDiverged } from "./errors.ts"
 import type { ActorEvent } from "../../outbox/event-batch.ts"
 import { PartitionReader, type PartitionReaderOptions } from "./partition-reader.ts"
 import { encodeEventPoll, type EventReply } from "./poll.ts"
-import type { ReaderStart, SubscriptionError } from "./agreement.ts"
+import { type ReaderStart, statedCountOf, type SubscriptionError } from "./agreement.ts"
 
-export interface EventSubscriberOptions extends Pick<PartitionReaderOptions, "type" | "quorumOf"> {
+/** A group's partitions, with the latest known roster of each. */
+export interface KnownPartitions extends KnownLogs {
+  readonly rosters: ReadonlyArray<Roster>
+}
+
+export interface EventSubscriberOptions
+  extends Pick<PartitionReaderOptions, "type" | "quorumOf">, KnownPartitions {
   /** A cursor, `"oldest"`, or undefined for the end of the events. */
   readonly after?: string | undefined
   readonly client: ClientId
   /** Distinguishes the subscriptions of one client. */
   readonly subscription: number
-  /** The id and the latest known roster of each partition's log. */
-  readonly logIds: ReadonlyArray<string>
-  readonly rosters: ReadonlyArray<Roster>
 }
 
 export type SubscriberInput =
@@ -28,6 +41,8 @@ export type SubscriberInput =
   | { readonly _tag: "Reply"; readonly from: string; readonly reply: EventReply }
   | { readonly _tag: "Roster"; readonly partition: Partition; readonly roster: Roster }
   | { readonly _tag: "Reconnected" }
+  /** The result of some subscription's `Expand`. */
+  | { readonly _tag: "Expanded"; readonly known: KnownPartitions }
 
 export type SubscriberOutput =
   /** Send a poll to a replica's `EventServer`. It may be lost. */
@@ -39,6 +54,11 @@ export type SubscriberOutput =
     }
   /** Read the partition's roster from its stream's metadata, and report `Roster`. A failure needs no report. */
   | { readonly _tag: "Refresh"; readonly partition: Partition }
+  /**
+   * A quorum of this partition says that the group has split. Read the logs of all the stated partitions, and report
+   * `Expanded` with `hasSplit`, even if none is new. A failure needs no report.
+   */
+  | { readonly _tag: "Expand"; readonly partition: Partition; readonly stated: Partitioning }
 
 /** An event that a quorum has sent, with the cursor that resumes after it. */
 export interface VotedEvent extends ActorEvent {
@@ -53,27 +73,22 @@ export interface VotedEvent extends ActorEvent {
  */
 export class EventSubscriber {
   readonly #options: EventSubscriberOptions
-  readonly #prefix: string
-  readonly #readers: ReadonlyArray<{ readonly partition: Partition; readonly reader: PartitionReader }>
+  readonly #readers: Array<{ readonly partition: Partition; readonly reader: PartitionReader }> = []
+  #known: KnownPartitions
+  #prefix = ""
+  readonly #starts: Starts
   /** Each reader's mark as it was last formatted. */
   readonly #formatted: Array<{ readonly mark: EventMark; readonly text: string }> = []
   #start: string | undefined
+  #error: CursorDiverged | undefined
   /** The reader whose turn it is, so that a busy partition does not starve the others. */
   #turn = 0
 
   /** Throws InvalidArgument if `after` is not a cursor for these events. */
   constructor(options: EventSubscriberOptions) {
-    const { type, logIds, rosters, quorumOf } = options
-    const startOf = startsOf(options)
-    this.#options = options
-    this.#prefix = cursorPrefixOf(options, logIds)
-    this.#readers = rosters.map((roster, index) => {
-      const partition = Partition(index)
-      return {
-        partition,
-        reader: new PartitionReader({ type, partition, roster, quorumOf, start: startOf(index) }),
-      }
-    })
+    this.#options = this.#known = options
+    this.#starts = startsOf(options, options)
+    this.#addReaders()
   }
 
   /** The cursor at which the subscription begins. Undefined until every partition has confirmed it. */
@@ -83,7 +98,7 @@ export class EventSubscriber {
 
   /** The reason why the subscription ends, once `take()` returns nothing. */
   get error(): SubscriptionError | undefined {
-    return this.#readers.find(({ reader }) => reader.error !== undefined)?.reader.error
+    return this.#readers.find(({ reader }) => reader.error !== undefined)?.reader.error ?? this.#error
   }
 
   /** The monotonic time at which `poll()` next has something to do. */
@@ -92,12 +107,14 @@ export class EventSubscriber {
   }
 
   handle(input: SubscriberInput): void {
+    if (input._tag === "Expanded") this.#expand(input.known)
     for (const { partition, reader } of this.#readers)
       if (input._tag === "Reconnected") reader.reconnected()
       else if (input._tag === "Reply" && input.reply.partition === partition)
         reader.receive(input.from, input.reply)
       else if (input._tag === "Roster" && input.partition === partition) reader.follow(input.roster)
-    if (this.#readers.every(({ reader }) => reader.mark !== undefined)) this.#start ??= this.#cursor
+    if (this.#start === undefined && this.#readers.every(({ reader }) => reader.mark !== undefined))
+      this.#begin()
   }
 
   /** Returns the next event, or undefined if none has reached a quorum. */
@@ -106,17 +123,19 @@ export class EventSubscriber {
     if (this.#start === undefined) return undefined
     for (let left = readers.length; left > 0; left--) {
       this.#turn = (this.#turn + 1) % readers.length
-      const next = readers[this.#turn]?.reader.take()
+      const next = this.#takeFrom(this.#turn)
       if (next !== undefined) return { ...next, cursor: this.#cursor }
     }
     return undefined
   }
 
   poll(nowMs: number): ReadonlyArray<SubscriberOutput> {
-    const { client, subscription, type, logIds } = this.#options
+    const [{ client, subscription, type }, { logIds }] = [this.#options, this.#known]
+    const statedCount = statedCountOf(this.#known)
     const outputs: Array<SubscriberOutput> = []
     for (const { partition, reader } of this.#active)
       reader.poll(nowMs, {
+        statedCount,
         send(replica, poll) {
           const bytes = encodeEventPoll({
             ...poll,
@@ -124,12 +143,53 @@ export class EventSubscriber {
             subscription,
             type,
             logId: logIds[partition] ?? "",
+            partitions: statedCount,
           })
           outputs.push({ _tag: "Poll", partition, replica, bytes })
         },
         refreshRoster: () => void outputs.push({ _tag: "Refresh", partition }),
+        expand: (stated) => void outputs.push({ _tag: "Expand", partition, stated }),
       })
     return outputs
+  }
+
+  /** No replica has served anything that follows its split from the known count, so each child begins at its parent's mark. */
+  #expand(known: KnownPartitions): void {
+    if (known.logIds.length <= (statedCountOf(this.#known) ?? 0)) return
+    this.#known = known
+    for (const { reader } of this.#readers) reader.reconnected()
+    this.#addReaders()
+  }
+
+  #addReaders(): void {
+    const [{ type, quorumOf }, parents] = [this.#options, [...this.#readers]]
+    this.#prefix = cursorPrefixOf({ type }, this.#known)
+    for (const [index, roster] of this.#known.rosters.entries()) {
+      if (index < parents.length) continue
+      const partition = Partition(index)
+      const parent = this.#start === undefined ? undefined : parents[index % parents.length]?.reader
+      const reader =
+        parent?.childAt({ partition, roster }) ??
+        new PartitionReader({ type, partition, roster, quorumOf, start: this.#starts.at(index) })
+      this.#readers.push({ partition, reader })
+    }
+  }
+
+  /** A cursor may know more partitions than the voters that have answered. They lag, unless the logs were restored. */
+  #begin(): void {
+    const [{ count, isForeign }, { length }] = [this.#starts, this.#readers]
+    if (length % count === 0) this.#start = this.#cursor
+    else if (isForeign) this.#error = new CursorDiverged({ type: this.#options.type, partition: count - 1 })
+  }
+
+  /** The events from before a split are in the parent and in each child. Only the actor's owner delivers them. */
+  #takeFrom(partition: number): ActorEvent | undefined {
+    const [{ type }, { logIds, tags, hasSplit }] = [this.#options, this.#known]
+    for (;;) {
+      const next = this.#readers[partition]?.reader.take()
+      if (next === undefined || hasSplit !== true) return next
+      if (partitionOf({ type, key: next.key }, { partitions: logIds.length, tags }) === partition) return next
+    }
   }
 
   get #cursor(): string {
@@ -144,27 +204,39 @@ export class EventSubscriber {
   /** No reader goes beyond its start until all have found theirs, because each cursor names all partitions. */
   get #active(): ReadonlyArray<{ readonly partition: Partition; readonly reader: PartitionReader }> {
     if (this.error !== undefined) return []
-    return this.#start === undefined
-      ? this.#readers.filter(({ reader }) => reader.mark === undefined)
-      : this.#readers
+    if (this.#start !== undefined) return this.#readers
+    const locating = this.#readers.filter(({ reader }) => reader.mark === undefined)
+    // If all have found it, the cursor knows of a split. Partition 0 is the first to report one.
+    return locating.length > 0 ? locating : this.#readers.slice(0, 1)
   }
 }
 
-/** Returns the function that gives each partition's start. Throws InvalidArgument. */
+/** The places at which a subscription's readers begin. */
+interface Starts {
+  /** The number of marks in the cursor. It is 1 without a cursor. */
+  readonly count: number
+  readonly isForeign: boolean
+  /** Takes a partition under any multiple of `count`. */
+  readonly at: (partition: number) => ReaderStart
+}
+
+/** Throws InvalidArgument if `after` is not a cursor for these events. */
 export function startsOf(
-  options: EventSelection & Pick<EventSubscriberOptions, "after" | "logIds">,
-): (partition: number) => ReaderStart {
-  const { type, after, logIds } = options
-  if (after === undefined || after === "oldest") return () => after ?? "now"
-  const { logsTag, keyTag, marks } = parseEventCursor(after, options)
-  const isForeign = logsTag !== logsTagOf(logIds)
-  const count = keyTag === "" ? logIds.length : 1
-  return (partition) => {
-    const mark = marks[keyTag === "" ? partition : 0]
-    if (mark !== undefined && marks.length === count) return { ...mark, isForeign }
+  selection: EventSelection & Pick<EventSubscriberOptions, "after">,
+  { logIds }: KnownLogs,
+): Starts {
+  const { type, after } = selection
+  if (after === undefined || after === "oldest")
+    return { count: 1, isForeign: false, at: () => after ?? "now" }
+  const cursor = parseEventCursor(after, selection)
+  const [{ keyTag, partitions, marks }, madeUnder] = [cursor, countOfCursor(cursor, logIds)]
+  const [count, isForeign] = [marks.length, madeUnder === undefined]
+  const isComplete = isForeign ? logIds.length % count === 0 : madeUnder === count
+  if (keyTag === "" && partitions === undefined && !isComplete)
     throw new InvalidArgument(
       type,
-      `the cursor in \`after\` covers ${marks.length} of ${count} partitions. It was cut short, or is from another group`,
+      `the cursor in \`after\` covers ${count} of ${madeUnder ?? logIds.length} partitions. It was cut short, or is from another group`,
     )
-  }
+  const at = (partition: number): ReaderStart => ({ ...(marks[partition % count] as EventMark), isForeign }) // the index is in bounds
+  return { count, isForeign, at }
 }

@@ -21,7 +21,8 @@ export interface WatchPort {
   suspectRoster(): void
 }
 
-type Sender = "client" | "logId" | "type"
+type Sender = "client" | "logId" | "type" | "partitions"
+type WatchReply = Exclude<EventReply, { readonly _tag: "Moved" }>
 
 /**
  * - `opening`: the first poll is on its way.
@@ -92,7 +93,7 @@ export class VoterWatch {
     this.#reopenMs = this.#watch.openedMs + REPEAT_MS
   }
 
-  receive(reply: EventReply, nowMs: number): void {
+  receive(reply: WatchReply, nowMs: number): void {
     if (this.#plain.has(reply.subscription)) return this.#receivePlain(reply, nowMs)
     if (reply.subscription !== this.#watch.id || this.#watch.id === 0) return
     if (reply._tag === "Answers") return this.#receiveAnswers(reply, nowMs)
@@ -203,7 +204,7 @@ export class VoterWatch {
   }
 
   /** Derives the answer that the voter would have given in a watch. */
-  #receivePlain(reply: EventReply, nowMs: number): void {
+  #receivePlain(reply: WatchReply, nowMs: number): void {
     const [id, question] = [reply.subscription, this.#port.questionOf(reply.subscription)]
     if (reply._tag === "Answers" || reply._tag === "Closed") return
     if (reply._tag !== "Batches") return this.#answer(id, reply)

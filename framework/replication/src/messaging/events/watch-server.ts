@@ -19,9 +19,11 @@ import {
   type EventServerOutput,
   idOf,
   isInterrupted,
+  isOutdated,
   nearestPositionOf,
   refusalOf,
   type ServedEvents,
+  splitCountOf,
 } from "./served.ts"
 
 type WatchAddress = Pick<WatchPoll, "client" | "subscription" | "type">
@@ -88,6 +90,8 @@ export class WatchServer {
 
   handle(poll: WatchPoll, served: ServedEvents, nowMs: number): ReadonlyArray<EventServerOutput> {
     this.#follow(served)
+    // A plain poll accompanies each opening, and its reply names the number of partitions.
+    if (isOutdated(poll, served)) return this.poll(served, nowMs)
     const watch = this.#watches.get(idOf(poll)) ?? this.#open(poll)
     if (poll.sequence > watch.polls) this.#close(watch, "lost")
     else if (poll.sequence === watch.polls) this.#update(watch, poll, nowMs)
@@ -107,6 +111,8 @@ export class WatchServer {
   #follow(served: ServedEvents): void {
     const before = this.#served
     this.#served = served
+    if (splitCountOf(before) !== splitCountOf(served))
+      for (const watch of this.#watches.values()) this.#close(watch, "lost")
     if (!isInterrupted(before, served)) return
     if (before.log !== served.log) this.#indexes.clear()
     if (served.runs !== undefined) served.runs.onStop = ({ token }) => this.#wake(this.#topics.get(token), 0)
@@ -196,7 +202,7 @@ export class WatchServer {
       if ((room -= sizeOfAnswer(answer)) <= 0) break
     }
     // A client that may only wait for runs does not learn how many events there are.
-    const index = refusalOf(watch, this.#options) ? undefined : this.#indexes.get(watch.type)
+    const index = refusalOf(watch, this.#options, this.#served) ? undefined : this.#indexes.get(watch.type)
     // An idle replica seldom steps, so the client's next poll drives an index that is behind.
     const isDue = index?.isBehind === true || nowMs >= watch.repliedMs + POLL_HOLD_MS
     if (answers.length === 0 && !isDue) return undefined
@@ -212,7 +218,7 @@ export class WatchServer {
     const [{ type }, { log }] = [watch, this.#served]
     if (question._tag === "AwaitRun") return this.#canAwait(watch, question) ? undefined : { _tag: "Stopped" }
     if (log === undefined) return { _tag: "UnknownClass" }
-    const refusal = refusalOf(watch, this.#options)
+    const refusal = refusalOf(watch, this.#options, this.#served)
     if (refusal !== undefined) return refusal
     if (question._tag === "Locate")
       return { _tag: "Position", position: nearestPositionOf(log, type, question.number) }

@@ -1,6 +1,7 @@
 import { type ClientId, invariant, type Partition, type ReplicaId, type Roster } from "@lockstep/core"
 import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
-import { encodeEventPoll, type WatchAnswer, type WatchQuestion } from "./poll.ts"
+import { agreedSplitOf } from "./agreement.ts"
+import { encodeEventPoll, type EventReply, type WatchAnswer, type WatchQuestion } from "./poll.ts"
 import type { SubscriberInput, SubscriberOutput } from "./subscriber.ts"
 import { VoterWatch } from "./voter-watch.ts"
 
@@ -10,6 +11,8 @@ interface WatcherOptions {
   readonly partition: Partition
   readonly logId: string
   readonly roster: Roster
+  /** The number of partitions, once a quorum has said that the group has split. */
+  readonly partitions?: number | undefined
   /** Returns a positive number that none of the client's subscriptions has used. */
   readonly nextId: () => number
   /** Asks for a call of `poll()` soon. */
@@ -39,7 +42,8 @@ const REPEAT_MS = 100
 
 /**
  * Puts all of a client's questions about one class in one partition to the voters, with one watch for each voter.
- * Call `poll()` after inputs and questions, and at `dueMs`.
+ * Call `poll()` after inputs and questions, and at `dueMs`. A watcher serves one number of partitions: after `Expanded`,
+ * its questions go to new watchers.
  */
 export class Watcher {
   readonly #options: WatcherOptions
@@ -47,6 +51,9 @@ export class Watcher {
   readonly #undecided = new Set<number>()
   readonly #voters = new Map<string, VoterWatch>()
   readonly #refreshes = new RosterRefreshBackoff()
+  /** Each voter's latest `Moved`. */
+  readonly #hints = new Map<string, EventReply>()
+  readonly #expansions = new RosterRefreshBackoff()
   readonly #outputs: Array<SubscriberOutput> = []
   #roster: Roster
   #suspectsRoster = false
@@ -87,7 +94,9 @@ export class Watcher {
     else if (input._tag === "Roster" && input.partition === this.partition) this.#follow(input.roster)
     else if (input._tag === "Reply" && input.reply.partition === this.partition) {
       if (input.reply.epoch > this.#roster.epoch) this.#suspectsRoster = true
-      this.#voters.get(input.from)?.receive(input.reply, nowMs)
+      const voter = this.#voters.get(input.from)
+      if (input.reply._tag !== "Moved") voter?.receive(input.reply, nowMs)
+      else if (voter !== undefined) this.#hints.set(input.from, input.reply)
     }
   }
 
@@ -102,7 +111,11 @@ export class Watcher {
     }
     for (const voter of voters) voter.poll(nowMs)
     if (this.#undecided.size > 0) this.#repeatMs = Math.min(this.#repeatMs, nowMs + REPEAT_MS)
-    const lacksQuorum = voters.filter(({ isSilent }) => !isSilent).length < any.quorumOf(this.#roster.voters)
+    const quorum = any.quorumOf(this.#roster.voters)
+    const stated = agreedSplitOf([...this.#hints.values()], quorum, this.#options.partitions)
+    if (stated !== undefined && this.#expansions.tryRefresh(nowMs))
+      this.#outputs.push({ _tag: "Expand", partition: this.partition, stated })
+    const lacksQuorum = voters.filter(({ isSilent }) => !isSilent).length < quorum
     if ((this.#suspectsRoster || lacksQuorum) && this.#refreshes.tryRefresh(nowMs)) {
       this.#suspectsRoster = false
       this.#outputs.push({ _tag: "Refresh", partition: this.partition })
@@ -120,17 +133,17 @@ export class Watcher {
     }
     this.#roster = roster
     this.#refreshes.reset()
-    for (const voter of removed) this.#voters.delete(voter)
+    for (const voter of removed) for (const byVoter of [this.#voters, this.#hints]) byVoter.delete(voter)
     for (const voter of roster.voters) if (!this.#voters.has(voter)) this.#addVoter(voter)
   }
 
   #addVoter(replica: ReplicaId): void {
-    const { client, logId, type, partition, nextId } = this.#options
+    const { client, logId, type, partition, partitions, nextId } = this.#options
     const voter = new VoterWatch({
       nextId,
       questionOf: (id) => this.#questionOf(id),
       send: (poll) => {
-        const bytes = encodeEventPoll({ ...poll, client, logId, type })
+        const bytes = encodeEventPoll({ ...poll, client, logId, type, partitions })
         this.#outputs.push({ _tag: "Poll", partition, replica, bytes })
       },
       answer: (id, answer) => {

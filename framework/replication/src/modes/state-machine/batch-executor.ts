@@ -186,6 +186,7 @@ export class BatchExecutor {
       session,
       number,
       routes: outbox?.routes,
+      ownership,
       observer,
       hasOpenRuns: false,
       backlog: undefined as string | undefined, // set for each command

@@ -103,6 +103,7 @@ export class KeySubscriptions {
   #arrive(output: SubscriberOutput): void {
     const { replicas, operator, scenario, workload, schedule } = this.#world
     if (output._tag === "Refresh") return this.#step({ ...output, _tag: "Roster", roster: operator.copy })
+    if (output._tag === "Expand") return
     const index = replicas.findIndex(({ replica }) => replica === output.replica)
     const protocol = replicas[index]?.isUp === true ? replicas[index].protocol : undefined
     if (protocol === undefined) return
