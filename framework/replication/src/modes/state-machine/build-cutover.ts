@@ -172,9 +172,10 @@ export class BuildCutover {
    * Restores the record of the active build from a checkpoint header. Throws WrongBuild if this replica's
    * build could never load that checkpoint.
    */
-  restore({ builds, roster, seq }: CheckpointHeader): void {
+  restore({ builds, roster, seq, timeNs }: CheckpointHeader): void {
     this.#startSeq = seq
-    if (builds === undefined) return
+    // The voters that agree on the first build need not be the group's founders.
+    if (builds === undefined) return this.#stated.reconfigured(roster, seq, timeNs)
     this.#stated.restore(builds, roster)
     this.#isRestored = true
     this.#isFollowing = !this.takesOver && !this.#isOwnBuildActive
