@@ -555,14 +555,14 @@ export class TransactionalOutbox {
     return this.#store.deleteFrozen(countMax)
   }
 
-  /** Records that a linked group has split, between steps. */
+  /** Records that a linked group has split, between steps. The new revision voids a pending change with the old count. */
   raiseLink(group: GroupName, { partitions, tags }: Partitioning): void {
-    const links = this.#settings.links.map((link) =>
-      link.group === group && link.partitions < partitions
-        ? { ...link, partitions, ...(tags && { tags }) }
-        : link,
-    )
-    if (links.length > 0) this.#settingsRow.set("", { ...this.#settings, links })
+    const { links, revision } = this.#settings
+    const index = links.findIndex((link) => link.group === group && link.partitions < partitions)
+    const link = links[index]
+    if (link === undefined) return
+    const raised = links.with(index, { ...link, partitions, ...(tags && { tags }) })
+    this.#settingsRow.set("", { ...this.#settings, links: raised, revision: revision + 1 })
   }
 
   /** Sets or deletes a row that storage already has in this form, between steps. Throws Malformed. */

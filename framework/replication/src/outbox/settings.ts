@@ -4,9 +4,9 @@ import { groupCodec } from "./address.ts"
 
 /** The part of a partition's outbox that only operators change. */
 export interface OutboxSettings {
-  /** The number of operator entries that have taken effect. */
+  /** The number of operator entries that have changed the settings. */
   readonly revision: number
-  /** The id of the last such entry. */
+  /** The id of the last `Change` among them. */
   readonly changeId: string
   readonly links: ReadonlyArray<Link>
   readonly limits: MessagingLimits
