@@ -177,7 +177,9 @@ export class SplitOperator {
       const split = append(first, { _tag: "Split", attempt: number })
       return wait("dividing", "partition 0 has not divided", [split])
     }
-    if (!isWanted || this.#waitedMs(`hold ${number}`) >= this.#options.holdMsMax)
+    // Two linked groups that split at once would wait for each other, so the one with the later name gives way.
+    const yields = members.some(({ facts }) => facts?.hold !== undefined && facts.hold.group < group)
+    if (!isWanted || yields || this.#waitedMs(`hold ${number}`) >= this.#options.holdMsMax)
       return wait("holding", "partition 0 has not cancelled the attempt", [
         append(first, { _tag: "Release", group, attempt: number, partitions: from, tags }),
       ])
