@@ -44,7 +44,7 @@ export interface CallRecord {
 
 export interface SimulatedCallerOptions {
   readonly name: string
-  readonly client: SimulatedClient
+  readonly client: Pick<SimulatedClient, "invoke" | "retry"> & { readonly id: string }
   readonly workload: Workload
   readonly schedule: EventSchedule
   readonly random: Random

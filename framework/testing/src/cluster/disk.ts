@@ -42,6 +42,8 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   /** Changes that could not be written because the disk was full. */
   #unwritten: CheckpointChanges | undefined
   #backup: ReadonlyArray<StoredCheckpoint> = []
+  /** Replaces the newest checkpoint at the next `load`, unless the process ends before. */
+  #indexed: Checkpoint | undefined
   #stage = new InMemoryStaging()
   #syncedAtMs = 0
   #floor = 0
@@ -94,7 +96,22 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
 
   /** Returns the newest synced checkpoint, which a restarted replica would load. */
   load(): Checkpoint | undefined {
-    return this.#newest && { header: this.#newest.header, rows: this.rows() }
+    const indexed = this.#indexed
+    this.#indexed = undefined
+    return indexed ?? (this.#newest && { header: this.#newest.header, rows: this.rows() })
+  }
+
+  /** Stores the first checkpoint of a partition that comes from a split. `indexed` is the same one, still in memory. */
+  seed(checkpoint: StoredCheckpoint, indexed: Checkpoint | undefined): void {
+    this.journal.clear()
+    this.state = "intact"
+    this.#checkpoints = [checkpoint]
+    this.#indexed = indexed
+  }
+
+  /** The position of the newest synced checkpoint, or 0. */
+  get checkpointSeq(): number {
+    return this.#newest?.seq ?? 0
   }
 
   rows(): Iterable<readonly [string, Uint8Array]> {
@@ -199,7 +216,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
       this.#apply(changes)
     }
     this.#pending = []
-    this.#unwritten = undefined
+    this.#unwritten = this.#indexed = undefined
     this.journal.crash()
   }
 
@@ -262,7 +279,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
    * checkpoint.
    */
   get lastPosition(): number {
-    return Math.max(this.#newest?.seq ?? 0, this.journal.last)
+    return Math.max(this.checkpointSeq, this.journal.last)
   }
 
   get headers(): ReadonlyArray<Uint8Array> {

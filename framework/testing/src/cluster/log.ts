@@ -51,6 +51,8 @@ export class SimulatedLog {
   readonly #tampered = new Map<string, Map<number, Entry | "missing">>()
   /** Entries below this position are truncated. Readers cannot read them, but checkers can. */
   #firstSeq = 1
+  /** The position before the first entry that the log has ever had. */
+  #baseSeq = 0
   #unavailableUntilMs = 0
   #fullUntilMs = 0
   #skewNs = 0n
@@ -92,6 +94,16 @@ export class SimulatedLog {
     return this.#branch(node).entries
   }
 
+  get lastSeq(): number {
+    return this.#baseSeq + this.entries().length
+  }
+
+  /** Makes an empty log begin at this position. */
+  beginAt(seq: number): void {
+    this.#firstSeq = seq
+    this.#baseSeq = seq - 1
+  }
+
   get isForked(): boolean {
     return this.#branches.length > 1
   }
@@ -113,7 +125,7 @@ export class SimulatedLog {
     if (this.#sealed || this.#schedule.nowMs < this.#fullUntilMs)
       return { _tag: "AppendRefused", detail: "full: the log is full" }
     const branch = this.#branch(node)
-    const seq = branch.entries.length + 1
+    const seq = this.#baseSeq + branch.entries.length + 1
     branch.entries.push({ seq, timeNs: this.#nowNs, source, payload })
     for (const reader of this.#readers) if (this.#branch(reader.node) === branch) reader.pump()
     if (!this.#random.chance(this.ackLossRate)) return { _tag: "Appended", seq }
@@ -156,7 +168,7 @@ export class SimulatedLog {
   state(node: string, mayBeStale: boolean): SimulatedLogState {
     const { logId, entries } = this.#branch(node)
     const stale = mayBeStale && this.#random.chance(0.2) ? this.#random.integer(0, 5) : 0
-    return { logId, firstSeq: this.#firstSeq, lastSeq: Math.max(0, entries.length - stale) }
+    return { logId, firstSeq: this.#firstSeq, lastSeq: this.#baseSeq + Math.max(0, entries.length - stale) }
   }
 
   /**
@@ -284,7 +296,7 @@ export class SimulatedLog {
   }
 
   #entryFor(node: string, seq: number): Entry | "missing" | undefined {
-    const entry = this.#branch(node).entries[seq - 1]
+    const entry = this.#branch(node).entries[seq - this.#baseSeq - 1]
     return entry && (this.#tampered.get(node)?.get(seq) ?? entry)
   }
 }

@@ -177,6 +177,11 @@ export class SimulatedOperator {
     this.#writeCopy(this.#current, undefined)
   }
 
+  /** Gives a log that comes from a split its parent's roster, unless the metadata has a later one. */
+  inherit(roster: Roster): void {
+    if (roster.epoch > this.copy.epoch) this.#writeCopy((this.#current = roster), undefined)
+  }
+
   get #isTruncated(): boolean {
     return (this.#since ?? 0) < this.#options.log.state("", false).firstSeq
   }
@@ -239,7 +244,7 @@ export class SimulatedOperator {
       status.waits === undefined &&
       !status.onProbation &&
       status.applied >= (this.#since ?? 0) && // has applied the current roster
-      status.applied > log.entries().length - BEHIND_ENTRIES_MAX
+      status.applied > log.lastSeq - BEHIND_ENTRIES_MAX
     )
   }
 

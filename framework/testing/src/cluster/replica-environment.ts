@@ -64,6 +64,8 @@ export interface SimulatedReplicaHooks {
    * message or writing to disk.
    */
   onOutput?(output: ReplicaOutput): void
+  /** Whether the replica begins out of service. */
+  readonly isRetired?: boolean
   /** Whether the protocol is told where the log has stored its entries. */
   readonly needsAcks?: boolean
   /** Called after the protocol has processed log entries. */
@@ -99,6 +101,7 @@ export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
     | "observer"
     | "partitions"
     | "sessionLimits"
+    | "tags"
   >
   readonly disk: SimulatedDisk
   readonly effects: SimulatedEffectRunner

@@ -55,7 +55,7 @@ export class SimulatedReplica {
    * True if an operator has taken the replica out of service. The simulator then does not restart the replica
    * when a fault ends.
    */
-  isRetired = false
+  isRetired: boolean
   readonly #options: SimulatedReplicaOptions
   readonly #process: SimulatedProcess
   #protocol: ReplicaProtocol | undefined
@@ -72,6 +72,7 @@ export class SimulatedReplica {
     this.#process = new SimulatedProcess(options.schedule, options.replica)
     if (!options.mode.uses.includes("log"))
       options.disk.journal.onHealth = (input) => this.#receive("the journal", () => this.#step(input))
+    this.isRetired = options.hooks.isRetired === true
     this.start()
   }
 

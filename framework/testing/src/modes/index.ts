@@ -10,9 +10,10 @@ import { movesMode } from "./state-machine/moves.ts"
 import { newBuildsMode } from "./state-machine/new-builds.ts"
 import { serviceMode } from "./state-machine/service.ts"
 import { slowCutoverMode } from "./state-machine/slow-cutover.ts"
+import { splitsMode } from "./state-machine/splits/mode.ts"
 import { workflowsMode } from "./state-machine/workflows/mode.ts"
 
-/** The replication modes that the simulator supports, and the simulations of linked groups, workflows, builds and moves. */
+/** The replication modes that the simulator supports, and the simulations of linked groups, workflows, builds, moves and splits. */
 export const SIMULATED_MODES = [
   stateMachineMode,
   primaryBackupMode,
@@ -25,6 +26,7 @@ export const SIMULATED_MODES = [
   serviceMode,
   movesMode,
   primaryBackupMovesMode,
+  splitsMode,
 ] as const satisfies ReadonlyArray<SimulatedMode>
 
 export function simulatedModeOf(kind: string): SimulatedMode {

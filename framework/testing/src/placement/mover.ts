@@ -20,10 +20,12 @@ const SLOW_STEPS = 20
 /** The deadline of a truncation. Other steps have none, because the operator would only repeat the command. */
 const TRUNCATION_STEPS_MAX = 100
 
-interface MoverHooks {
-  answerOf(host: SimulatedHost): MoveProgress | undefined
+type MovingHost = Pick<SimulatedHost, "isDead" | "isListed" | "name" | "replica">
+
+interface MoverHooks<Host> {
+  answerOf(host: Host): MoveProgress | undefined
   /** Called when the log has a roster that lets the replica delete its files. */
-  onDropped(host: SimulatedHost): void
+  onDropped(host: Host): void
 }
 
 /** The whole state of one run of `lockstep apply`. */
@@ -40,12 +42,12 @@ interface Run {
 }
 
 /** Simulates `lockstep apply`: plans the placement, and carries out the steps of the partition's move. */
-export class SimulatedMover {
+export class SimulatedMover<Host extends MovingHost> {
   /** The reason that the move has not ended. Undefined if it has. */
   waits: string | undefined
   readonly #world: World<PlacedScenario>
-  readonly #hosts: ReadonlyArray<SimulatedHost>
-  readonly #hooks: MoverHooks
+  readonly #hosts: ReadonlyArray<Host>
+  readonly #hooks: MoverHooks<Host>
   readonly #random: Random
   /** The partitions that do not run. They move at once. */
   #others: ReadonlyArray<Omit<Roster, "epoch">>
@@ -53,7 +55,7 @@ export class SimulatedMover {
   #run: Run | undefined
   #killedForMs = 0
 
-  constructor(world: World<PlacedScenario>, hosts: ReadonlyArray<SimulatedHost>, hooks: MoverHooks) {
+  constructor(world: World<PlacedScenario>, hosts: ReadonlyArray<Host>, hooks: MoverHooks<Host>) {
     this.#world = world
     this.#hosts = hosts
     this.#hooks = hooks
@@ -77,7 +79,7 @@ export class SimulatedMover {
       progress: new Map(),
       earlier: new Map(),
       steps: 0,
-      lastSeq: this.#world.log.entries().length,
+      lastSeq: this.#world.log.lastSeq,
       requested: undefined,
       isTruncated: false,
     }
@@ -161,7 +163,7 @@ export class SimulatedMover {
         return this.#reconfigure(step.roster)
       case "Adopt":
         this.#world.count("move: only the replicas know the roster")
-        run.lastSeq = log.entries().length
+        run.lastSeq = log.lastSeq
         return operator.adopt(step.roster)
       case "HandOver":
         for (const { name, replica } of this.#hosts)

@@ -30,7 +30,7 @@ export class SimulatedPool {
   readonly #world: World<PlacedScenario>
   readonly #hooks: PoolHooks
   readonly #manifest: SimulatedManifest
-  readonly #mover: SimulatedMover
+  readonly #mover: SimulatedMover<SimulatedHost>
   readonly #random: Random
   readonly #findings = new Findings()
 

@@ -84,8 +84,9 @@ export interface Scenario {
 export interface PartitionPlace {
   readonly group: GroupName
   readonly partition: Partition
-  /** The number of partitions in the group. */
+  /** The number of partitions that the group was created with. */
   readonly partitions: number
+  readonly tags?: boolean
   readonly logId: string
 }
 

@@ -36,7 +36,7 @@ export class Nemesis {
     }
     for (const fault of scenario.events)
       schedule.after(fault.atMs, `${fault.kind} ${fault.target}`, () =>
-        this.#mode.inject(fault, this.#applyFault),
+        this.#mode.inject(fault, this.applyFault),
       )
     for (const change of scenario.changes)
       schedule.after(change.atMs, `an operator: ${change.kind}`, () => operator.change(change))
@@ -63,7 +63,7 @@ export class Nemesis {
     }
   }
 
-  readonly #applyFault: ApplyFault = (fault, how) => {
+  readonly applyFault: ApplyFault = (fault, how) => {
     this.#world.count(fault.kind)
     const end: OnFaultEnd = (undo) =>
       this.#world.schedule.after(fault.durationMs, `${fault.kind} ${fault.target} ends`, undo)

@@ -17,6 +17,8 @@ import { SimulatedNetwork } from "../cluster/network.ts"
 import { SimulatedOperator } from "../cluster/operator.ts"
 import { EFFECTIVELY_UNLIMITED, Random } from "../scheduler/random.ts"
 import { SimulatedReplica } from "../cluster/replica.ts"
+import type { SimulatedReplicaHooks } from "../cluster/replica-environment.ts"
+import type { Fault } from "../scenario/faults.ts"
 import type { PartitionPlace, Scenario } from "../scenario/scenario.ts"
 import { EventSchedule } from "../scheduler/schedule.ts"
 import { CALLS_AFTER_HEALING } from "../checkers/tail.ts"
@@ -33,6 +35,12 @@ const ONLY_PARTITION: PartitionPlace = {
   partition: Partition(0),
   partitions: 1,
   logId: "log",
+}
+
+/** What a larger world adds to the mode's hooks in one of its partitions. */
+interface PartitionSetting {
+  wrapHooks(hooks: SimulatedReplicaHooks, index: number): SimulatedReplicaHooks
+  idPrefixOf(client: string): string
 }
 
 /**
@@ -60,13 +68,16 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
   /** The mode-specific part of this run. */
   readonly modeRun: Part
   readonly #nemesis: Nemesis
+  readonly #setting: PartitionSetting | undefined
 
   constructor(
     scenario: Scenario,
     workload: Workload,
     simulated: Pick<SimulatedMode<Scenario, Part>, "createRun" | "replication">,
     schedule = new EventSchedule(),
+    setting?: PartitionSetting,
   ) {
+    this.#setting = setting
     this.schedule = schedule
     this.scenario = scenario
     this.workload = workload
@@ -141,6 +152,11 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
     this.healedAtMs = this.schedule.nowMs
   }
 
+  /** Injects a fault now, whatever the mode's budget. */
+  inject(fault: Fault): void {
+    this.#nemesis.applyFault(fault)
+  }
+
   count(kind: string): void {
     this.faults[kind] = (this.faults[kind] ?? 0) + 1
   }
@@ -152,7 +168,8 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
   #replica(replica: ReplicaId, index: number, random: Random): SimulatedReplica {
     const { schedule, network, log, mode, scenario, workload, modeRun, operator } = this
     const { seed, sessionLimits, actorBytesMax, checkpointEveryBatches } = scenario
-    const hooks = modeRun.hooksFor(replica, index)
+    const modeHooks = modeRun.hooksFor(replica, index)
+    const hooks = this.#setting?.wrapHooks(modeHooks, index) ?? modeHooks
     const disk = (this.disks[index] = new SimulatedDisk({
       schedule,
       random: random.fork(`disk ${index}`),
@@ -171,6 +188,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
         determinism: workload.determinism,
         ...(mode.traits.executes === "all" && { observer: stubTracingObserver(replica) }),
         partitions: this.#place.partitions,
+        tags: this.#place.tags,
         sessionLimits,
         actorBytesMax,
         ...(new Random(`headroom ${seed}/${index}`).chance(0.1) && {
@@ -215,7 +233,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
     return new SimulatedClient({
       name,
       mode,
-      idPrefix: this.modeRun.idPrefixOf?.(name),
+      idPrefix: (this.#setting ?? this.modeRun).idPrefixOf?.(name),
       copy: this.modeRun.classCopyOf?.(name),
       membership: this.#membership,
       limits: { ...DEFAULT_CLIENT_LIMITS, deadlineMs, windowMax },

@@ -80,7 +80,7 @@ function generateRollout({ durationMs }: MovesScenario, machines: number, random
 }
 
 /** A restart is a fault too. Beside f liars, a change of build therefore needs their checkpoints. */
-function withTrueAttestations(liar: LyingReplica): LyingReplica {
+export function withTrueAttestations(liar: LyingReplica): LyingReplica {
   const aboutCheckpoints = new Set(["wrong-state-attested", "wrong-chunk", "forged-checkpoint"])
   return {
     ...liar,

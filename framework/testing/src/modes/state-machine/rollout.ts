@@ -131,6 +131,11 @@ export class SimulatedRollout {
     return isSurge ? this.#surge.build : (this.#builds.get(index) ?? 0)
   }
 
+  /** Sets the build of a replica's next start, for a supervisor that restarts whole machines. */
+  deploy(index: number, build: number): void {
+    this.#builds.set(index, build)
+  }
+
   /** Returns the classes of the build that the replica with this index will run at its next start. */
   definitionsOf(
     index: number,

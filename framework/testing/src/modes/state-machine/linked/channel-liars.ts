@@ -12,7 +12,7 @@ import {
 } from "@lockstep/replication"
 import { Random } from "../../../scheduler/random.ts"
 import type { LyingReplica } from "../scenario.ts"
-import { EVENT_PREFIX, FORGED_TOKEN } from "./accounts.ts"
+import { EVENT_PREFIX, FORGED_TOKEN } from "../../../workloads/accounts.ts"
 import { type ChannelEnd, channelBetween } from "./channel-end.ts"
 import { type ChannelMonitor, FAR_AHEAD_NUMBER } from "./channel-monitor.ts"
 import type { ChannelNetwork } from "./channel-network.ts"

@@ -7,12 +7,12 @@ import {
   describeReplicaInvariantFailures,
   Findings,
 } from "../../../world-checks/findings.ts"
-import { type Ledger, OPENING_BALANCE } from "./accounts.ts"
-import { tokenOf } from "./operator.ts"
+import { checkDelivery, checkLedgers, receivedBy } from "../../../world-checks/ledgers.ts"
+import { addressOf } from "../../../workloads/payments.ts"
 import type { Audit, LinkedRun } from "./run.ts"
 import { hasRestore } from "./scenario.ts"
 import { plainResultOf } from "./settlement.ts"
-import { ACCOUNTS, addressOf } from "./workload.ts"
+import { ACCOUNTS } from "./workload.ts"
 
 /** Runs all checkers on a finished simulation of linked groups. */
 export function checkLinkedRun(run: LinkedRun): CheckReport {
@@ -67,25 +67,7 @@ function checkAudit({ ledgers, holds, lastPayments, states }: Audit, findings: F
   const all = [...ledgers.values()]
   for (const { replicas, lastSeq } of states)
     findings.report("correct replicas converge", checkConvergence(replicas, { lastSeq }))
-  findings.report(
-    "handlers see no forged message, endless chain or wrong timer",
-    all.flatMap(({ anomalies }) => anomalies),
-  )
-  findings.report(
-    "every timer fires",
-    all.flatMap(({ alarms }) => [...alarms.keys()]),
-  )
-  findings.report("deleted and expired actors are gone", holds)
-  for (const { name, sent, received } of paymentsOf(ledgers)) {
-    const [both, inOrder] = [
-      received.filter((token) => sent.includes(token)),
-      sent.filter((token) => received.includes(token)),
-    ]
-    if (new Set(received).size < received.length || !isDeepStrictEqual(both, inOrder))
-      findings.report("messages execute at most once, and in order", [
-        `${name}: sent ${sent.join()}; received ${received.join()}`,
-      ])
-  }
+  checkLedgers({ ledgers, holds }, findings)
   const arrived = new Set<unknown>(all.flatMap(receivedBy))
   findings.report(
     "a message that is sent after the faults arrives",
@@ -96,31 +78,8 @@ function checkAudit({ ledgers, holds, lastPayments, states }: Audit, findings: F
 /** Checks that nothing is lost, and that nothing comes from a history that was undone. */
 function checkCompleteness(run: LinkedRun, { ledgers }: Audit, findings: Findings): void {
   const all = [...ledgers.values()]
-  const [total, expected] = [all.reduce((sum, { balance }) => sum + balance, 0), all.length * OPENING_BALANCE]
-  if (total !== expected)
-    findings.report("money is conserved", [`the accounts hold ${total} instead of ${expected}`])
-  const compare = (
-    rule: string,
-    name: string,
-    sent: ReadonlyArray<string>,
-    received: ReadonlyArray<string>,
-  ): void => {
-    if (!isDeepStrictEqual(sent.toSorted(), received.toSorted()))
-      findings.report(rule, [`${name}: sent ${sent.join()}; received ${received.join()}`])
-  }
-  for (const { name, sent, received } of paymentsOf(ledgers))
-    compare("every message executes exactly once", name, sent, received)
-  const [scheduled, matured] = [all.flatMap((one) => one.scheduled), all.flatMap((one) => one.matured)]
-  compare("every message executes exactly once", "delayed payments", scheduled, matured)
-  const isKept = (token: string): boolean => !run.channelOperator.dropped.has(token)
   const letters = run.partitions.flatMap((partition) => [...(partition.view()?.outbox.deadLetters() ?? [])])
-  const doomed = all.flatMap((ledger) => ledger.doomed)
-  compare(
-    "exactly the failed messages are dead letters",
-    "dead letters",
-    doomed.filter(isKept),
-    letters.map(tokenOf).filter(isKept),
-  )
+  checkDelivery(ledgers, { letters, dropped: run.channelOperator.dropped }, findings)
   checkEvents(run, ledgers, findings)
   checkResults(run, new Set(all.flatMap(receivedBy)), findings)
 }
@@ -149,23 +108,4 @@ function checkResults({ partitions }: LinkedRun, arrived: ReadonlySet<unknown>, 
         findings.report("an idempotency key outlives its deleted actor", [`call ${id} has executed again`])
       redeemed.set(call.key, result)
     }
-}
-
-/** Returns the payments of each pair of accounts, as their sender and their receiver have recorded them. */
-function paymentsOf(ledgers: Audit["ledgers"]): ReadonlyArray<{
-  readonly name: string
-  readonly sent: ReadonlyArray<string>
-  readonly received: ReadonlyArray<string>
-}> {
-  return [...ledgers].flatMap(([from, { sent }]) =>
-    [...ledgers].map(([to, { received }]) => ({
-      name: `${from} → ${to}`,
-      sent: sent.get(to) ?? [],
-      received: received.get(from) ?? [],
-    })),
-  )
-}
-
-function receivedBy({ received }: Ledger): ReadonlyArray<string> {
-  return [...received.values()].flat()
 }

@@ -5,10 +5,11 @@ import { generateLogAndClientFaults } from "../../../scenario/faults.ts"
 import { withMembershipChanges } from "../../../scenario/membership.ts"
 import { EFFECTIVELY_UNLIMITED, Random } from "../../../scheduler/random.ts"
 import type { PartitionPlace, ScenarioConstraints } from "../../../scenario/scenario.ts"
+import { SHOP } from "../../../workloads/payments.ts"
 import { generateLiars, generateReplicaFaults } from "../generate.ts"
 import { maybeAddRollingRestart } from "../rollout.ts"
 import { CHANNEL_LIES, type Incident, type LinkedScenario, type PartitionScenario } from "./scenario.ts"
-import { BANK_PLACE, SHOP } from "./workload.ts"
+import { BANK_PLACE } from "./workload.ts"
 
 export const LINKED_GROUPS = "linked-groups"
 

@@ -1,6 +1,5 @@
-import { decode, OPERATOR_SOURCE } from "@lockstep/core"
+import { OPERATOR_SOURCE } from "@lockstep/core"
 import {
-  type DeadLetter,
   DEFAULT_MESSAGING_LIMITS,
   encodeMessagingEntry,
   type Link,
@@ -8,6 +7,7 @@ import {
   type OutboxChange,
   type RunAction,
 } from "@lockstep/replication"
+import { tokenOf } from "../../../workloads/payments.ts"
 import { definitionsOf } from "../../../workloads/workload.ts"
 import { type ChannelEnd, channelNameOf, channelsAmong, type ChannelState } from "./channel-end.ts"
 import type { Surroundings } from "./partition.ts"
@@ -156,12 +156,6 @@ export class ChannelOperator {
     this.#surroundings.monitor.noteReset(to, kept)
     this.#change(receiver, { _tag: "Reset", from: sender.address, expected: cursor, to })
   }
-}
-
-/** Returns the token of a poison message or an echo, which is its first argument. */
-export function tokenOf({ delivery }: DeadLetter): string {
-  const args = decode(delivery.message.args)
-  return Array.isArray(args) ? String(args[0]) : ""
 }
 
 function linkTo({ world: { scenario, mode, workload } }: ChannelEnd): Link {

@@ -3,9 +3,10 @@ import type { ReplicaFinalState } from "../../../checkers/convergence.ts"
 import type { Random } from "../../../scheduler/random.ts"
 import { Simulation } from "../../../simulator/simulation.ts"
 import type { PhasedWorld, World } from "../../../simulator/world.ts"
+import { addressOf, SHOP } from "../../../workloads/payments.ts"
 import { finalStatesOf } from "../checks.ts"
 import { replicationOf } from "../mode.ts"
-import type { Ledger } from "./accounts.ts"
+import type { Ledger } from "../../../workloads/accounts.ts"
 import { channelBetween, channelNameOf, channelsAmong } from "./channel-end.ts"
 import { ChannelMonitor } from "./channel-monitor.ts"
 import { ChannelNetwork } from "./channel-network.ts"
@@ -15,7 +16,7 @@ import { hasRestore, type LinkedScenario, partitionScenariosOf, type PartitionSc
 import { KeySubscriptions } from "./key-subscriptions.ts"
 import { Settlement } from "./settlement.ts"
 import { SimulatedSubscription } from "./subscription.ts"
-import { ACCOUNTS, addressOf, isHostedAt, SHOP, transfersAt } from "./workload.ts"
+import { ACCOUNTS, isHostedAt, transfersAt } from "./workload.ts"
 
 /** Longer than the interval at which idle channels exchange positions. */
 const IDLE_MS = 11_000

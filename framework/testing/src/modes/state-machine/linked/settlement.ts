@@ -1,8 +1,9 @@
 import { encodeIntoSharedBuffer } from "@lockstep/core"
 import { formatAddress } from "@lockstep/replication"
+import { type ActorName, addressOf } from "../../../workloads/payments.ts"
 import { channelNameOf } from "./channel-end.ts"
 import type { LinkedPartition } from "./partition.ts"
-import { type ActorName, addressOf, isHostedAt } from "./workload.ts"
+import { isHostedAt } from "./workload.ts"
 
 const POLL_INTERVAL_MS = 250
 

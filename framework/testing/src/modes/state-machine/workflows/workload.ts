@@ -1,7 +1,8 @@
 import type { Random } from "../../../scheduler/random.ts"
 import type { PartitionPlace } from "../../../scenario/scenario.ts"
 import type { Workload } from "../../../workloads/workload.ts"
-import { ACCOUNTS, BANK, isHostedAt } from "../linked/workload.ts"
+import { BANK } from "../../../workloads/payments.ts"
+import { ACCOUNTS, isHostedAt } from "../linked/workload.ts"
 import { effectCalls, type Plan, SagaBank, SagaShop } from "./sagas.ts"
 
 export const SAGAS = "sagas"

@@ -47,7 +47,7 @@ interface Alarm {
   firingsLeft: number
 }
 
-class Account implements Ledger {
+export class Account implements Ledger {
   balance = OPENING_BALANCE
   sent = new Map<string, Array<string>>()
   received = new Map<string, Array<string>>()

@@ -1,0 +1,106 @@
+import type { ReplicaId } from "@lockstep/core"
+import { encodeCheckpointRequest, isRunOpen } from "@lockstep/replication"
+import type { CheckReport } from "../../../checkers/check-report.ts"
+import type { SimulatedReplicaHooks } from "../../../cluster/replica-environment.ts"
+import type { Scenario } from "../../../scenario/scenario.ts"
+import type { Random } from "../../../scheduler/random.ts"
+import type { SimulatedMode } from "../../../simulator/mode.ts"
+import type { World } from "../../../simulator/world.ts"
+import { checkSplitRun } from "../../../split/checks.ts"
+import type { SplitPartitionRun, SplittingMode } from "../../../split/partition.ts"
+import { SplitRun } from "../../../split/run.ts"
+import {
+  generateSplitScenario,
+  type GroupTraits,
+  smallerSplitScenariosOf,
+  type SplitScenario,
+} from "../../../split/scenario.ts"
+import { Findings } from "../../../world-checks/findings.ts"
+import { generateLiars } from "../generate.ts"
+import { replicationOf } from "../mode.ts"
+import { withTrueAttestations } from "../moves.ts"
+import { StateMachineRun } from "../run.ts"
+import type { StateMachineScenario } from "../scenario.ts"
+import { workloadOf } from "./workload.ts"
+
+/** Simulates two linked state machine groups that split while their actors pay each other. */
+export const splitsMode: SimulatedMode<SplitScenario<StateMachineScenario>, SplitRun> = {
+  kind: "splits",
+  generate: (seed, limits) => generateSplitScenario(seed, { ...limits, mode: "splits" }, generateGroup),
+  shrinkCandidates: smallerSplitScenariosOf,
+  replication: ({ groups }) => replicationOf(groups[0]?.each as StateMachineScenario), // there are two groups
+  createRun: (world) => new SplitRun(world, SPLITTING_STATE_MACHINE),
+  check: checkRun,
+  explainFailure: () => [],
+}
+
+const SPLITTING_STATE_MACHINE: SplittingMode<StateMachineScenario> = {
+  replication: replicationOf,
+  workloadOf,
+  createRun: (world, random, buildOf) => new DividingRun(world, random, buildOf),
+  checkpointRequest: encodeCheckpointRequest(),
+}
+
+function generateGroup(common: Scenario, random: Random): GroupTraits<StateMachineScenario> {
+  const faultModel = random.chance(0.35) ? "crash" : "byzantine"
+  const faults = faultModel === "crash" && random.chance(0.15) ? 2 : 1
+  const hasBuilds = random.chance(0.6)
+  const hasRollout = hasBuilds && random.chance(0.4)
+  const liars = (random.chance(0.7) ? generateLiars(random, "survive", faultModel, faults, 3) : []).map(
+    (liar) => (hasRollout ? withTrueAttestations(liar) : liar),
+  )
+  const rollout = hasBuilds ? { fromMs: 0, restarts: [] } : undefined
+  return {
+    each: { ...common, faults, faultModel, liars, dataShards: 0, rollout },
+    liars: liars.map(({ replica }) => replica),
+    hasRollout,
+  }
+}
+
+/** One partition's liars and builds, and the agreement of its replicas. */
+class DividingRun extends StateMachineRun implements SplitPartitionRun {
+  readonly #buildOf: (machine: number) => number
+
+  constructor(world: World<StateMachineScenario>, random: Random, buildOf: (machine: number) => number) {
+    super(world, random)
+    this.#buildOf = buildOf
+  }
+
+  override hooksFor(name: ReplicaId, index: number): SimulatedReplicaHooks {
+    const hooks = super.hooksFor(name, index)
+    return {
+      ...hooks,
+      onStart: (header) => {
+        this.rollout?.deploy(index, this.#buildOf(index))
+        return hooks.onStart(header)
+      },
+    }
+  }
+
+  override classCopyOf(): undefined {
+    return undefined
+  }
+
+  plainResultOf(result: unknown): unknown {
+    return this.rollout !== undefined && Array.isArray(result) ? result[2] : result
+  }
+
+  unfinishedWork(): ReadonlyArray<string> {
+    return this.correctReplicas.flatMap(({ protocol }) => {
+      const { split, messaging } = protocol?.status ?? {}
+      const runs = split?.().isCommitted === true ? [...(messaging?.().outbox.runs.unordered() ?? [])] : []
+      return runs.filter(isRunOpen).map(({ token, state }) => `run ${token} is ${state}`)
+    })
+  }
+}
+
+function checkRun(run: SplitRun): CheckReport {
+  const [report, findings] = [checkSplitRun(run), new Findings()]
+  for (const { name, world } of run.deployment.live)
+    if (world.modeRun instanceof DividingRun)
+      findings.report(
+        "correct replicas have the same state at every log position",
+        world.modeRun.agreement.disagreements().map((detail) => `${name}: ${detail}`),
+      )
+  return { ...report, failures: [...report.failures, ...findings.failures] }
+}

@@ -1,0 +1,182 @@
+import type { OutboxChange } from "@lockstep/replication"
+import { type CallRecord, SimulatedCaller } from "../cluster/caller.ts"
+import { type Fault, LOG_AND_CLIENT_FAULTS } from "../scenario/faults.ts"
+import { Random } from "../scheduler/random.ts"
+import type { World } from "../simulator/world.ts"
+import { Findings } from "../world-checks/findings.ts"
+import { SplitChannels } from "./channels.ts"
+import { RoutingClient } from "./client.ts"
+import { SimulatedGroup } from "./group.ts"
+import { SimulatedSplitCommand } from "./operator.ts"
+import type { SimulatedPartition, SplittingMode } from "./partition.ts"
+import type { GroupPlan, SplitCommandPlan, SplitIncident, SplitScenario } from "./scenario.ts"
+import { GROUPS } from "./workload.ts"
+
+const CALLERS_PER_CLIENT = 2
+
+/** Two linked groups with their callers and operators, during the faults. */
+export class SplitDeployment {
+  readonly world: World<SplitScenario>
+  readonly groups: ReadonlyArray<SimulatedGroup>
+  readonly findings = new Findings()
+  readonly clients = new Map<SimulatedGroup, ReadonlyArray<RoutingClient>>()
+  /** The calls to each group. */
+  readonly records = new Map<SimulatedGroup, Array<CallRecord>>()
+  /** Every run of the operator's command so far. */
+  readonly commands: Array<SimulatedSplitCommand> = []
+  readonly #mode: SplittingMode
+  readonly #random: Random
+  readonly #channels: SplitChannels
+  readonly #callers: Array<SimulatedCaller> = []
+
+  constructor(world: World<SplitScenario>, mode: SplittingMode) {
+    const { seed, groups, incidents } = world.scenario
+    this.world = world
+    this.#mode = mode
+    this.#random = new Random(`deployment ${seed}`)
+    this.#channels = new SplitChannels(world)
+    this.groups = GROUPS.map((name, index) => {
+      const plan = groups[index] as GroupPlan // a scenario has a plan for each group
+      const counts = incidents.flatMap((one) =>
+        one.kind === "split" && one.group === index ? [one.partitions, one.next ?? 0] : [],
+      )
+      return new SimulatedGroup({
+        root: world,
+        name,
+        plan,
+        partitionsMax: Math.max(plan.wanted, ...counts),
+        mode,
+        findings: this.findings,
+        everyPartition: () => this.live,
+        toChannels: (from, output) => this.#channels.carryOut(from, output, this.groups),
+      })
+    })
+  }
+
+  /** The partitions of both groups that own actors. */
+  get live(): ReadonlyArray<SimulatedPartition> {
+    return this.groups.flatMap(({ live }) => live)
+  }
+
+  start(): void {
+    const { scenario, schedule } = this.world
+    for (const group of this.groups) {
+      const links = this.groups.filter((other) => other !== group).map(({ link }) => link)
+      for (const partition of group.live) {
+        partition.append(partition.entryOf({ _tag: "Link", links }, 1))
+        partition.append(partition.entryOf({ _tag: "Limits", limits: scenario.limits }, 2))
+      }
+      group.start()
+      this.#startCallers(group)
+    }
+    for (const incident of scenario.incidents)
+      if (incident.atMs < scenario.durationMs)
+        schedule.after(incident.atMs, incident.kind, () => this.#carryOut(incident))
+  }
+
+  inject(fault: Fault): void {
+    const group = this.groups[fault.target % 3 === 0 ? 1 : 0] as SimulatedGroup // there are two
+    const [target, { kind }] = [Math.floor(fault.target / 3), fault]
+    const client = target % this.world.scenario.clients
+    const logs = group.partitions.filter(({ hasLog }) => hasLog)
+    const one = logs[target % logs.length] as SimulatedPartition // the index is in bounds
+    if (kind === "unreachable") this.#channels.cutOff(one, fault.durationMs)
+    else if (kind === "client-crash") this.clients.get(group)?.[client]?.crash()
+    else if (!LOG_AND_CLIENT_FAULTS.some((known) => known === kind)) group.strike({ ...fault, target })
+    else
+      for (const { world } of kind.startsWith("log-") && fault.amount < 0.7 ? [one] : logs)
+        world.inject({ ...fault, target: client })
+  }
+
+  heal(): void {
+    this.#channels.heal()
+    for (const caller of this.#callers) caller.stop()
+    for (const command of this.commands) command.kill()
+  }
+
+  /** Starts the operator's command. */
+  split(group: SimulatedGroup, plan: SplitCommandPlan): SimulatedSplitCommand {
+    const command = new SimulatedSplitCommand({
+      root: this.world,
+      group,
+      groups: this.groups,
+      plan,
+      random: this.#random.fork("operator"),
+      checkpointRequest: this.#mode.checkpointRequest,
+      onDone: (partitions) => {
+        if (plan.next !== undefined && partitions === plan.partitions)
+          this.split(group, { ...plan, partitions: plan.next, next: undefined })
+      },
+    })
+    this.commands.push(command)
+    return command
+  }
+
+  #startCallers(group: SimulatedGroup): void {
+    const { scenario, schedule } = this.world
+    const clients = Array.from({ length: scenario.clients }, (_, index) => new RoutingClient(group, index))
+    const records: Array<CallRecord> = []
+    const share = group === this.groups[0] ? 0.7 : 0.3
+    this.clients.set(group, clients)
+    this.records.set(group, records)
+    for (const [i, client] of clients.entries())
+      for (let j = 0; j < CALLERS_PER_CLIENT; j++) {
+        const caller = new SimulatedCaller({
+          name: `${group.name} c${i}.${j}`,
+          client,
+          workload: group.workload,
+          schedule,
+          random: this.#random.fork("caller"),
+          thinkMs:
+            (scenario.durationMs * clients.length * CALLERS_PER_CLIENT) / (share * scenario.operations),
+          onRecord: (record) => records.push(record),
+        })
+        this.#callers.push(caller)
+        caller.start()
+      }
+  }
+
+  #carryOut(incident: SplitIncident): void {
+    const group = this.groups[incident.group] as SimulatedGroup // an incident names one of the groups
+    switch (incident.kind) {
+      case "split":
+        if (this.commands.some(({ isRunning }) => isRunning)) this.world.count("split: operators overlap")
+        return void this.split(group, incident)
+      case "move":
+        return group.move(incident.killedForMs)
+      case "rollout":
+        this.world.count("split: a rollout")
+        return group.rollOut()
+      case "add":
+      case "remove":
+      case "replace":
+        for (const { world } of group.partitions.slice(0, group.readPublished()))
+          world.operator.change({ ...incident, target: undefined, isContested: false })
+        return
+      case "link":
+      case "pause":
+      case "retry":
+        return this.#changeOutbox(this.#random.pick(group.live), incident.kind, incident.durationMs)
+    }
+  }
+
+  /** A pause lasts for `delayMs`. Another change arrives that late, and rests on what the operator has read now. */
+  #changeOutbox(partition: SimulatedPartition, kind: "link" | "pause" | "retry", delayMs: number): void {
+    const [{ schedule }, view] = [this.world, partition.status?.messaging?.()]
+    // Another build may give an uncommitted letter's number to another message.
+    if (view === undefined || view.position > (view.committed ?? 0)) return
+    const { outbox } = view
+    const changes: Record<typeof kind, OutboxChange> = {
+      link: { _tag: "Link", links: outbox.settings.links },
+      pause: { _tag: "Pause", isPaused: true },
+      retry: { _tag: "Retry", letters: Array.from(outbox.deadLetters(), ({ delivery }) => delivery.number) },
+    }
+    const bytes = partition.entryOf(changes[kind])
+    this.world.count(`channels: ${kind}`)
+    if (kind === "pause") partition.append(bytes)
+    schedule.after(delayMs, `an operator: ${kind}`, () => {
+      if (this.world.healedAtMs === 0)
+        partition.append(kind === "pause" ? partition.entryOf({ _tag: "Pause", isPaused: false }) : bytes)
+    })
+  }
+}

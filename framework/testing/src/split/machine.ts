@@ -1,0 +1,123 @@
+import type { Partitioning } from "@lockstep/core"
+import { stopGracefully } from "../cluster/graceful-stop.ts"
+import type { Fault } from "../scenario/faults.ts"
+import type { Random } from "../scheduler/random.ts"
+import type { World } from "../simulator/world.ts"
+import type { DividingHost, HostProcess } from "./host.ts"
+import type { GroupPlan } from "./scenario.ts"
+
+const REREAD_MEAN_MS = 300
+/** The time limits of a graceful shutdown, as a manifest sets them by default. */
+const SHUTDOWN = { drainMs: 10_000, killAfterMs: 30_000 }
+
+interface MachineOptions extends Pick<HostProcess, "index" | "plan" | "random" | "readPublished"> {
+  readonly world: World
+  /** Injects a fault into this machine's replica of every partition. */
+  readonly injectEverywhere: (fault: Fault) => void
+}
+
+/** One process that hosts its replicas of all partitions of a group. They fail together. */
+export class SimulatedMachine implements HostProcess {
+  readonly index: number
+  readonly plan: GroupPlan
+  readonly random: Random
+  readonly hosts: Array<DividingHost> = []
+  readonly stepMs: number
+  readonly readPublished: () => number
+  requested: Partitioning | undefined
+  /** The number of the build that the process runs. */
+  build = 0
+  readonly #options: MachineOptions
+  /** The number of reasons for which the process is stopped or paused. */
+  #outages = 0
+
+  constructor(options: MachineOptions) {
+    this.#options = options
+    this.index = options.index
+    this.plan = options.plan
+    this.random = options.random
+    this.readPublished = options.readPublished
+    this.stepMs = options.random.pick([1, 1, 10, 150])
+  }
+
+  get isRunning(): boolean {
+    return this.#outages === 0
+  }
+
+  get isLiar(): boolean {
+    return this.plan.liars.includes(this.index)
+  }
+
+  /** Whether a supervisor may restart the next machine. */
+  get isReady(): boolean {
+    return this.isRunning && this.hosts.every((host) => !host.hasFiles || host.status?.caughtUp === true)
+  }
+
+  start(): void {
+    this.#reread()
+    this.#options.world.schedule.after(this.random.exponential(REREAD_MEAN_MS), "a machine rereads", () =>
+      this.start(),
+    )
+  }
+
+  strike(fault: Fault): void {
+    const { world, injectEverywhere } = this.#options
+    const { kind, durationMs } = fault
+    world.count(kind)
+    if (kind === "disk-rolled-back") return this.#rollBackAfter(durationMs)
+    if (kind === "pause") this.#suspendFor(durationMs)
+    if (kind !== "crash" && kind !== "disk-lost" && kind !== "disk-rotten")
+      return injectEverywhere({ ...fault, target: this.index })
+    this.#stopFor(durationMs)
+    for (const host of this.hosts) {
+      if (kind === "disk-lost") host.erase()
+      if (kind === "disk-rotten" && this.random.chance(0.7)) host.disk.corrupt()
+    }
+  }
+
+  /** Restarts the process with the next build, with or without a drain. */
+  upgrade(onStarted: () => void): void {
+    const { schedule } = this.#options.world
+    let draining = 1
+    const onStopped = (): void => {
+      if (--draining > 0) return
+      const downMs = this.random.exponential(200)
+      this.build++
+      this.#stopFor(downMs)
+      this.#outages--
+      schedule.after(downMs + 1, "a machine has a new build", onStarted)
+    }
+    this.#outages++
+    for (const { replica } of this.random.chance(0.7) ? this.hosts : []) {
+      draining++
+      stopGracefully(replica, { schedule, ...SHUTDOWN, onStopped })
+    }
+    onStopped()
+  }
+
+  #rollBackAfter(durationMs: number): void {
+    for (const { disk } of this.hosts) disk.backUp()
+    this.#options.world.schedule.after(durationMs, "a disk is rolled back", () => {
+      this.#stopFor(0)
+      for (const { disk } of this.hosts) disk.rollBack()
+    })
+  }
+
+  #stopFor(durationMs: number): void {
+    for (const host of this.hosts) host.stop()
+    this.requested = undefined
+    this.#suspendFor(durationMs)
+  }
+
+  #suspendFor(durationMs: number): void {
+    this.#outages++
+    this.#options.world.schedule.after(durationMs, "a machine returns", () => {
+      this.#outages--
+      this.#reread()
+    })
+  }
+
+  #reread(): void {
+    for (const host of this.hosts) host.reread()
+  }
+}

@@ -1,0 +1,160 @@
+import { ACTOR_ROW_PREFIX, OUTBOX_CLASS, parseActorRowId } from "@lockstep/actor"
+import { digest, type GroupName, Partition, partitionOf } from "@lockstep/core"
+import {
+  childrenOf,
+  decodeSplitState,
+  type Share,
+  SPLIT_ROW_ID,
+  type SplitAttempt,
+  type SplitView,
+} from "@lockstep/replication"
+import type { Findings } from "../world-checks/findings.ts"
+import type { DividingHost, HostObserver } from "./host.ts"
+import type { SimulatedMachine } from "./machine.ts"
+import type { SimulatedPartition } from "./partition.ts"
+import type { GroupPlan } from "./scenario.ts"
+
+interface MonitorOptions {
+  readonly group: {
+    readonly name: GroupName
+    readonly plan: GroupPlan
+    readonly partitions: ReadonlyArray<SimulatedPartition>
+    readonly faulty: ReadonlyArray<SimulatedMachine>
+  }
+  readonly findings: Findings
+  readonly everyPartition: () => ReadonlyArray<SimulatedPartition>
+}
+
+type ActorName = Parameters<typeof partitionOf>[0]
+
+/** Checks the invariants of one group's splits while they happen (decision 43). */
+export class SplitMonitor implements HostObserver {
+  readonly #options: MonitorOptions
+  /** The number of partitions that the group has reached. */
+  count: number
+  /** The divisions of each partition, in order. A child's first is the one that it comes from, at position 0. */
+  readonly #divisions = new Map<
+    Partition,
+    ReadonlyArray<{ readonly position: number; readonly to: number }>
+  >()
+  /** The first value that any replica has had for something that all must agree on. */
+  readonly #firsts = new Map<string, string>()
+
+  constructor(options: MonitorOptions) {
+    const { created } = options.group.plan
+    this.#options = options
+    this.count = created
+    for (let index = 0; index < created; index++)
+      this.#divisions.set(Partition(index), [{ position: 0, to: created }])
+  }
+
+  isLive(partition: Partition): boolean {
+    return this.#divisions.has(partition)
+  }
+
+  /** Checks that a partition has owned the actor of a command that it has executed at `position`. */
+  onExecuted(partition: Partition, actor: ActorName, position: number): void {
+    const count = this.#divisions.get(partition)?.findLast((one) => one.position < position)?.to
+    if (count !== undefined && this.#ownerOf(actor, count) !== partition)
+      this.#report(
+        "an actor executes only in the partition that owns it",
+        `${actor.key} at ${partition}/${position}`,
+      )
+  }
+
+  onView(host: DividingHost, { isCommitted, state: { decision, phase } }: SplitView): void {
+    if (!isCommitted || decision === undefined || this.#isLiar(host)) return
+    const { number, from, to } = decision
+    if (this.#agree("an attempt is split everywhere or nowhere", `attempt ${number}`, `${from} to ${to}`))
+      host.world.count(`split: ${to > from ? `from ${from} to ${to}` : "cancelled"}`)
+    if (phase._tag !== "Divided") return
+    const [{ partition }, { position }] = [host, phase.handover]
+    if (this.#agree("a partition divides once", `attempt ${number} of ${partition}`, `${position}`))
+      this.#onDivided(partition, position, phase.attempt)
+    if (phase.prunedSteps > 0 && this.#agree("", `pruning ${number} of ${partition}`, ""))
+      for (const child of childrenOf(partition, phase.attempt)) this.#checkIsStored(child)
+  }
+
+  /** Even a replica whose state is corrupt must derive the right children, or none. */
+  onShare(_: DividingHost, { partition, root, handover }: Share): void {
+    const summary = `${root.slice(0, 8)} from position ${handover.position}, epoch ${handover.roster.epoch}`
+    this.#agree("all replicas derive the same children", `child ${partition}`, summary)
+  }
+
+  onStored(host: DividingHost): void {
+    const row = this.#isLiar(host) ? undefined : host.disk.read(SPLIT_ROW_ID)
+    // A restarted replica has verified its rows, but a replica of another build may have rotten ones.
+    if (row === undefined || host.status?.split === undefined) return
+    const { phase, partitions = this.#options.group.plan.created } = decodeSplitState(row)
+    const foreign = [...host.disk.rows()].filter(([id]) => {
+      const actor = id.startsWith(ACTOR_ROW_PREFIX) ? parseActorRowId(id) : undefined
+      return actor && actor.type !== OUTBOX_CLASS.type && this.#ownerOf(actor, partitions) !== host.partition
+    })
+    if (phase._tag !== "Divided" && foreign[0] !== undefined)
+      this.#report(
+        "no foreign row is left after pruning",
+        `${host.partition} has ${JSON.stringify(foreign[0][0])}`,
+      )
+    if (phase._tag !== "Divided" || phase.prunedSteps > 0) return
+    // A new build may execute the entries before the split again, as long as the split is not final.
+    const { own, since } = host.status.build ?? {}
+    const subject = `rows of ${host.partition} at ${phase.handover.position}, build ${own?.slice(0, 8)} since ${since}`
+    const rows = foreign.map(([id, bytes]) => id + digest(bytes)).toSorted()
+    this.#agree("the children's rows stay frozen until pruning", subject, digest(rows.join()).slice(0, 8))
+  }
+
+  #onDivided(parent: Partition, position: number, attempt: SplitAttempt): void {
+    const { to } = attempt
+    this.count = Math.max(this.count, to)
+    this.#divisions.set(parent, [...(this.#divisions.get(parent) ?? []), { position, to }])
+    for (const child of childrenOf(parent, attempt)) this.#divisions.set(child, [{ position: 0, to }])
+    for (const sender of this.#options.everyPartition()) this.#checkIsDrained(sender, attempt)
+  }
+
+  #checkIsDrained({ status, world, name, address }: SimulatedPartition, { group, from }: SplitAttempt): void {
+    const outbox = status?.applied === world.log.lastSeq ? status.messaging?.().outbox : undefined
+    if (outbox === undefined || (outbox.routes.linkTo(group)?.partitions ?? 0) > from) return
+    for (const { to, trimmed, last } of outbox.outbound.all())
+      if (trimmed.number < last.number && (to.group === group || address.group === group))
+        this.#report(
+          "no channel holds a batch from the old routing at a division",
+          `${name} keeps batch ${last.number}`,
+        )
+  }
+
+  /** Judges by the disks. Each faulty machine may have lost its copy, or lied about it. */
+  #checkIsStored(child: Partition): void {
+    const { partitions, faulty } = this.#options.group
+    const { hosts, world } = partitions[child] as SimulatedPartition // a child is one of the group's partitions
+    const holders = hosts.filter(
+      ({ disk, machine }) => disk.checkpointSeq > 0 || faulty.some((one) => one === machine),
+    )
+    if (holders.length < world.mode.holders)
+      this.#report(
+        "a parent prunes only rows that its children have stored",
+        `${holders.length} machines have ${child}`,
+      )
+  }
+
+  /** Returns true if `subject` has had no value yet. */
+  #agree(rule: string, subject: string, value: string): boolean {
+    const first = this.#firsts.get(subject)
+    if (first === undefined) this.#firsts.set(subject, value)
+    else if (first !== value) this.#report(rule, `${subject}: ${first}, but also ${value}`)
+    return first === undefined
+  }
+
+  #ownerOf(actor: ActorName, partitions: number): Partition {
+    return partitionOf(actor, { partitions, tags: this.#options.group.plan.tags })
+  }
+
+  #isLiar({ machine }: DividingHost): boolean {
+    return machine.plan.liars.includes(machine.index)
+  }
+
+  #report(rule: string, detail: string): void {
+    const { findings, group } = this.#options
+    if (findings.failures.every((known) => known.rule !== rule))
+      findings.report(rule, [`${group.name}: ${detail}`])
+  }
+}
