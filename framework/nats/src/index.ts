@@ -47,7 +47,12 @@ export {
   purposeFromMetadata,
   recordsReplicaStarts,
   UnknownGroup,
+  extendGroup,
+  type GroupSplits,
+  logSemanticsOf,
+  isChildLogOf,
 } from "./group/group.ts"
+export { createChildLog, recordPartitions } from "./group/split.ts"
 export {
   appendRosterChange,
   type LogRef,
@@ -86,4 +91,4 @@ export { tryLockStream } from "./log/stream-lock.ts"
 export { updateStream } from "./log/stream-update.ts"
 export { streamName } from "./log/subjects.ts"
 export { CONSUMER_SILENCE_MS_MAX, type LogInfo, type LogTail, openLogTail } from "./log/tail.ts"
-export { proposedRosterOf } from "./log/roster-metadata.ts"
+export { proposedRosterOf, rosterFromMetadata } from "./log/roster-metadata.ts"

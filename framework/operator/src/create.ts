@@ -28,8 +28,8 @@ export interface CreateGroupOptions extends Omit<ConnectionOptions, "name"> {
    */
   readonly replicas: ReadonlyArray<string>
   /**
-   * Number of independently ordered logs that the actors are distributed over. Cannot be changed later.
-   * Default: 1.
+   * Number of independently ordered logs that the actors are distributed over. `splitGroup()` can multiply it
+   * later. Default: 1.
    */
   readonly partitions?: number
   /**

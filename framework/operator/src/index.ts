@@ -66,3 +66,6 @@ export {
   UpgradeUnfinished,
 } from "./upgrade/schema.ts"
 export { PreUpgradeCheckRunner } from "./upgrade/upgrade-gate-host.ts"
+export { carryOutSplit, splitGroup, type SplitGroupOptions, SplitUnfinished } from "./split/split-group.ts"
+export { planSplit, type SplitPlan, SplitRefused, type SplitRisks } from "./split/split-plan.ts"
+export { describeUnsettledSplit } from "./split/split-state.ts"

@@ -24,6 +24,9 @@ export {
   HAND_OVER,
   LIFT,
   MOVE,
+  SPLIT,
+  type SplitAnswer,
+  type SplitRequest,
   OFFER,
   OUTBOX,
   STATUS,
@@ -99,3 +102,4 @@ export { allPeersSubject, OPERATOR_PEER, senderOfPeerSubject, voteSenderOf } fro
 export { CheckpointTransfers } from "./transport/transfers.ts"
 export { replicaSupports } from "./reports/replica-capabilities.ts"
 export { openSqlite } from "./storage/sqlite.ts"
+export { provenQuorumOf } from "./client/contract-watch.ts"

@@ -1,3 +1,6 @@
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
 import {
   type ActorClass,
   defineActor,
@@ -38,6 +41,11 @@ export interface DevelopOptions {
   readonly partitions?: number
   /** Whether keys that start with the same `{tag}` share a partition. Not available for `developSites`. Default: false. */
   readonly tags?: boolean
+  /**
+   * With `"disk"`, each replica stores its checkpoints in a temporary folder, as `splitGroup()` requires. Not available
+   * for `developSites`. Default: `"memory"`, which starts faster.
+   */
+  readonly storage?: "memory" | "disk"
   /**
    * The limit for code that never ends, and the reaction to it. With `endsProcess`, such code ends this process, so a
    * test fails instead of hanging. Default: a report after 5 s of CPU time.
@@ -125,8 +133,9 @@ export async function develop(
   const hosts: Array<Host> = []
   const clock = new DevelopmentClock(hosts, { hasWorkflows: actors.map(defineActor).some(hasWorkflows) })
   const { advance, settled, offsetsOf } = clock
+  const folder = options.storage === "disk" ? mkdtempSync(join(tmpdir(), "lockstep-develop-")) : undefined
   let closing: Promise<void> | undefined
-  const close = (): Promise<void> => (closing ??= closeAll(hosts, server, clock))
+  const close = (): Promise<void> => (closing ??= closeAll(hosts, { server, clock, folder }))
   try {
     for (const replica of names)
       hosts.push(
@@ -137,6 +146,7 @@ export async function develop(
             dependencies,
             group: options.group ?? "main",
             replica,
+            ...(folder !== undefined && { dataDir: join(folder, replica) }),
             environment: "development",
             accept: ["unverified-callers"],
             watchdog: options.watchdog ?? {},
@@ -195,7 +205,7 @@ export async function developSites(
     onEvent: listener,
     watchdog = {},
     ...replaced
-  }: Omit<DevelopOptions, "partitions" | "tags"> = {},
+  }: Omit<DevelopOptions, "partitions" | "tags" | "storage"> = {},
 ): Promise<DevelopedSites> {
   const dependencies = providersOf(replaced)
   const stack = new AsyncDisposableStack()
@@ -278,11 +288,19 @@ function stderrReporterFor(
 /** Drain deadline on close. Short, so that unfinished commands do not delay the end of a test. */
 const DRAIN_MS = 1000
 
-async function closeAll(hosts: ReadonlyArray<Host>, server: Server, clock: DevelopmentClock): Promise<void> {
+async function closeAll(
+  hosts: ReadonlyArray<Host>,
+  {
+    server,
+    clock,
+    folder,
+  }: { readonly server: Server; readonly clock: DevelopmentClock; readonly folder: string | undefined },
+): Promise<void> {
   clock.close()
   try {
     for (const running of hosts.toReversed()) await running.drain({ deadlineMs: DRAIN_MS })
   } finally {
     await server.stop()
+    if (folder !== undefined) rmSync(folder, { recursive: true, force: true })
   }
 }

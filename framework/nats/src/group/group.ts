@@ -30,7 +30,12 @@ import {
 } from "../log/roster-metadata.ts"
 import { type LogOrigin, originMetadataOf, REPLACING_LOG_PREFIX } from "./seed.ts"
 import { logIdentityMetadata, parseLogIdentity } from "../auth/signed-log.ts"
-import { addStream, callJetStreamWithRetries, readStreamInfo } from "../log/stream.ts"
+import {
+  addStream,
+  callJetStreamWithRetries,
+  readStreamInfo,
+  PARTITIONS_METADATA_KEY,
+} from "../log/stream.ts"
 import { updateStream } from "../log/stream-update.ts"
 import { streamName } from "../log/subjects.ts"
 
@@ -47,6 +52,8 @@ export interface GroupDescriptor {
   readonly rosters: ReadonlyArray<Roster>
   /** Number of partitions. */
   readonly partitions: number
+  /** Present once the group has split. */
+  readonly splits?: GroupSplits
   /** Present if keys that start with the same `{tag}` share a partition. */
   readonly tags?: true
   /** The unique id of each partition's log. */
@@ -74,6 +81,22 @@ export interface GroupDescriptor {
   readonly createdFor?: GroupPurpose
   /** Present if each replica hosts only the partitions whose rosters list it. */
   readonly placement?: GroupPlacement
+}
+
+/** The facts about a group that has got more partitions. */
+export interface GroupSplits {
+  /** The number of partitions that the group was created or restored with. */
+  readonly firstPartitions: number
+  /** For each later partition, the version of the execution rules at the time its log was created. */
+  readonly semantics: ReadonlyArray<number>
+}
+
+/** Returns the version of the execution rules under which a partition's log was created. */
+export function logSemanticsOf(
+  { semantics, splits }: GroupDescriptor,
+  partition: number,
+): number | undefined {
+  return splits?.semantics[partition - splits.firstPartitions] ?? semantics
 }
 
 /** The settings of a group whose partitions are placed on a pool of replicas. */
@@ -233,10 +256,12 @@ export async function createGroup(connection: Connection, options: RequestedGrou
     })
   // Reject unsafe settings even if JetStream is currently unavailable.
   checkLogConfig(configOf(0) as Parameters<typeof checkLogConfig>[0], options) // has every field that is checked
-  for (let index = 0; index < partitions; index++) {
+  // A log that a split has added is never created here, because it would lack its parent's actors.
+  let counts = { firstPartitions: partitions, partitions }
+  for (let index = 0; index < counts.partitions; index++) {
     const config = { ...configOf(index), first_seq: options.origins?.[index]?.firstSeq ?? 0 }
     const found = await readStreamInfo(connection, config.name)
-    if (found === undefined && isPlacedElsewhere) continue
+    if (found === undefined && (isPlacedElsewhere || index >= counts.firstPartitions)) continue
     if (found === undefined) await addStream(connection, config)
     else if (adjustment !== undefined) {
       if (index === 0) checkSameGroup(found, options)
@@ -254,13 +279,28 @@ export async function createGroup(connection: Connection, options: RequestedGrou
     const first = await awaitLog(connection, group, Partition(0), options)
     checkSameGroup(first, options)
     if (options.tags === true && first.config.metadata?.[META.tags] === undefined)
-      await updateStream(connection, config.name, ({ metadata }) => ({
-        metadata: { ...metadata, [META.tags]: "1" },
-      }))
+      await turnTagsOn(connection, group)
+    counts = partitionCountsOf(first.config.metadata)
     authority = parseLogIdentity(first.config.metadata).authority
     isPlacedElsewhere = placement === undefined && placedVotersOf(first.config.metadata) !== undefined
   }
   return describeGroup(connection, group, options)
+}
+
+/** A split that has begun may have divided the actors without tags, although the metadata still has one partition. */
+async function turnTagsOn(connection: Connection, group: GroupName): Promise<void> {
+  const child = streamName(group, Partition(1))
+  if ((await readStreamInfo(connection, child)) !== undefined)
+    throw new GroupMismatch(
+      group,
+      "tags",
+      "false",
+      "true",
+      `a split without tags has begun. Complete it, or cancel it and delete its new streams, such as ${child}`,
+    )
+  await updateStream(connection, streamName(group, Partition(0)), ({ metadata }) => ({
+    metadata: { ...metadata, [META.tags]: "1" },
+  }))
 }
 
 function settingsMetadataOf(options: RequestedGroup, index: number): Readonly<Record<string, string>> {
@@ -295,8 +335,8 @@ function checkCounts({ partitions, tags = false, checkpointEveryBatches }: Reque
 
 /**
  * Throws {@link GroupMismatch} if the requested replicas, partition count or signing authority differ from
- * those that the group was created with. The check ignores membership changes made since then, because
- * startup scripts keep passing the original list of replicas.
+ * those that the group was created with. The check ignores membership changes and splits since then, because
+ * startup scripts keep passing the original settings.
  */
 function checkSameGroup(
   log: StreamInfo,
@@ -315,8 +355,18 @@ function checkSameGroup(
       String(placement.voters),
       "call placeGroup() to place the partitions of an existing group",
     )
-  compare("partitions", metadata[META.partitions] ?? "", String(partitions))
-  const obstacle = tagsObstacleOf({ partitions, tags: META.tags in metadata }, { tags })
+  const { firstPartitions, partitions: count } = partitionCountsOf(metadata)
+  if (partitions > count && partitions % count === 0)
+    throw new GroupMismatch(
+      group,
+      "partitions",
+      String(count),
+      String(partitions),
+      "call splitGroup() to give a stateMachine or primaryBackup group more partitions",
+    )
+  if (partitions % firstPartitions !== 0 || count % partitions !== 0)
+    compare("partitions", String(count), String(partitions))
+  const obstacle = tagsObstacleOf({ partitions: count, tags: META.tags in metadata }, { tags })
   if (obstacle !== undefined)
     throw new GroupMismatch(
       group,
@@ -358,7 +408,7 @@ export async function describeGroup(
   if (first === undefined) throw new UnknownGroup(group, await listGroups(connection))
   checkLogConfig(first.config, options)
   const metadata = first.config.metadata ?? {}
-  const partitions = Number(metadata[META.partitions])
+  const { firstPartitions: partitions, partitions: count } = partitionCountsOf(metadata)
   const { logId, ...signed } = parseLogIdentity(metadata)
   const createdFor = purposeFromMetadata(metadata)
   const logIds = [logId]
@@ -371,7 +421,7 @@ export async function describeGroup(
     rosters.push(rosterFromMetadata(log.config.metadata))
     founders.push(initialReplicasOf(log.config.metadata))
   }
-  return Object.freeze({
+  const founded: GroupDescriptor = Object.freeze({
     group,
     replicas: poolOf(metadata),
     rosters,
@@ -386,6 +436,58 @@ export async function describeGroup(
     ...(createdFor && { createdFor }),
     ...(META.voters in metadata && { placement: { voters: Number(metadata[META.voters]), founders } }),
   })
+  return count > partitions ? await extendGroup(connection, founded, count, options) : founded
+}
+
+/**
+ * Adds the logs that splits have created, up to this number of partitions, to a descriptor. Rejects with GroupMismatch
+ * if one is missing or belongs to another group of that name.
+ */
+export async function extendGroup(
+  connection: Connection,
+  known: GroupDescriptor,
+  partitions: number,
+  options: Parameters<typeof readLog>[3] = { environment: "development", accept: [] },
+): Promise<GroupDescriptor> {
+  const { group, logIds, placement, splits = { firstPartitions: known.partitions, semantics: [] } } = known
+  const read = async (_: unknown, index: number): Promise<Readonly<Record<string, string>>> => {
+    const log = await awaitLog(connection, group, Partition(known.partitions + index), options)
+    const { metadata = {} } = log.config
+    checkAuthority(group, log, known.authority)
+    if (isChildLogOf(known, log)) return metadata
+    const [found = "none", remedy] = [
+      metadata[META.splitOf],
+      "the group may have been restored, so connect again",
+    ]
+    throw new GroupMismatch(group, `${log.config.name} split from log`, found, logIds[0] ?? "", remedy)
+  }
+  const added = await Promise.all(Array.from({ length: partitions - known.partitions }, read))
+  return Object.freeze({
+    ...known,
+    partitions,
+    rosters: [...known.rosters, ...added.map(rosterFromMetadata)],
+    logIds: [...logIds, ...added.map((metadata) => parseLogIdentity(metadata).logId)],
+    splits: {
+      ...splits,
+      semantics: [...splits.semantics, ...added.map((one) => Number(one[META.semantics]))],
+    },
+    ...(placement && {
+      placement: { ...placement, founders: [...placement.founders, ...added.map(initialReplicasOf)] },
+    }),
+  })
+}
+
+/** Whether a split of this group has created the log, and not one of an earlier group with its name. */
+export function isChildLogOf({ logIds }: GroupDescriptor, { config }: StreamInfo): boolean {
+  return config.metadata?.[META.splitOf] === logIds[0]
+}
+
+function partitionCountsOf(metadata: Readonly<Record<string, string>> = {}): {
+  readonly firstPartitions: number
+  readonly partitions: number
+} {
+  const partitions = Number(metadata[META.partitions])
+  return { firstPartitions: Number(metadata[META.firstPartitions] ?? partitions), partitions }
 }
 
 /** Records the number of voters per partition, which makes the group a placed one. Rejects with LogUnavailable. */
@@ -440,9 +542,12 @@ function entryBytesMax({ nats }: Connection, { config }: StreamInfo): number {
   return Math.min(ofLog, nats.info?.max_payload ?? ofLog)
 }
 
-const META = {
+/** The keys of a log's stream metadata. */
+export const META = {
   semantics: "lockstep.semantics",
-  partitions: "lockstep.partitions",
+  partitions: PARTITIONS_METADATA_KEY,
+  firstPartitions: "lockstep.first_partitions",
+  splitOf: "lockstep.split_of",
   checkpoints: "lockstep.checkpoint_every_batches",
   checkpointBytes: "lockstep.checkpoint_every_bytes",
   voters: "lockstep.voters",

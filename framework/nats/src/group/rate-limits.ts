@@ -6,7 +6,7 @@ import { streamName } from "../log/subjects.ts"
 import type { LogRef } from "./membership.ts"
 
 /** Stream metadata key for the group's rate limits, as JSON. Absent if the group has none. */
-const RATE_LIMITS_KEY = "lockstep.rate_limits"
+export const RATE_LIMITS_KEY = "lockstep.rate_limits"
 
 /**
  * Reads the rate limits from the metadata of the log's stream, or returns undefined if there are none. Makes

@@ -12,6 +12,8 @@ import { parseRosterMetadata, proposedRosterOf } from "./roster-metadata.ts"
 import { parseLogIdentity } from "../auth/signed-log.ts"
 import { streamName } from "./subjects.ts"
 
+export const PARTITIONS_METADATA_KEY = "lockstep.partitions"
+
 /**
  * Reads a log's id, its first and last positions, and the roster stored in its stream metadata. The result
  * may be stale, depending on which NATS server replies.
@@ -26,6 +28,8 @@ export async function readStreamState(
   readonly lastSeq: number
   readonly roster: Roster
   readonly rosterSince: number | undefined
+  /** The group's number of partitions. Only that of its first log is current. */
+  readonly partitions: number
   readonly proposedRoster: Roster | undefined
   /**
    * Whether the stream has a leader that is in contact with a majority. If false, the result may come from a
@@ -51,6 +55,7 @@ export async function readStreamState(
     lastSeq,
     roster,
     rosterSince,
+    partitions: Number(metadata?.[PARTITIONS_METADATA_KEY] ?? 0),
     proposedRoster: proposedRosterOf(metadata),
     isLed: isLed(info),
     isBusy: isBusy(info),

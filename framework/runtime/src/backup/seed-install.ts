@@ -25,6 +25,8 @@ import {
   REPLACING_LOG_PREFIX,
   type SeedLocation,
   streamName,
+  type Connection,
+  type LogRef,
 } from "@lockstep/nats"
 import {
   type Checkpoint,
@@ -47,6 +49,7 @@ import { CheckpointStore } from "../storage/store.ts"
 import { decodeFrames } from "./frames.ts"
 import { restoreRulesOf, type SnapshotRecord } from "./snapshot.ts"
 import { fileStemOf } from "../storage/file-names.ts"
+import type { ClockOffsets } from "../timing/clock-offsets.ts"
 
 type StartingPartition = StartingReplica & {
   readonly partition: Partition
@@ -146,9 +149,13 @@ async function download(
   const { connection, group, replica, definitions } = starting
   if (location === undefined) return undefined
   if (((await readSeedStart(connection, group.group)) ?? Infinity) > location.first) return undefined
-  const log = firstSeq === undefined ? undefined : await readFirstEntry(starting, firstSeq)
+  const [{ partition }, logId] = [starting, group.logIds[starting.partition] ?? ""]
+  const log =
+    firstSeq === undefined
+      ? undefined
+      : await readFirstEntry(connection, { group: group.group, partition, logId, seq: firstSeq })
   if (log === "truncated") return undefined
-  const target = { replica, definitions, roster: initialRoster(foundersOf(group, starting.partition)), log }
+  const target = { replica, definitions, roster: initialRoster(foundersOf(group, partition)), log }
   const buckets = new Map<number, Digest>()
   let seed: SeedCheckpoint | undefined
   let shareOfShortLoad = 0
@@ -191,33 +198,35 @@ async function* recordsOf(
 }
 
 /** Returns the cursor at the log's first entry. Every replica reads the same entry, and none executes it. */
-async function readFirstEntry(
-  { connection, group, partition }: StartingPartition,
-  seq: number,
+export async function readFirstEntry(
+  connection: Connection,
+  { group, partition, logId, seq }: LogRef & { readonly logId: string; readonly seq: number },
+  ahead?: ClockOffsets,
 ): Promise<LogCursorPosition | "truncated"> {
   const { promise, resolve, reject } = Promise.withResolvers<Entry | undefined>()
+  let detail = ""
   const giveUp = (): void =>
     reject(
       new LogUnavailable(
         connection.nats.getServer(),
-        `the restored log of ${group.group}/${partition} has no entry yet`,
-        "If lockstep restore was interrupted, run it again.",
+        `the first entry of the log of ${group}/${partition} has not arrived${detail && ` (${detail})`}`,
+        "If lockstep restore or lockstep apply was interrupted, run it again.",
       ),
     )
   const timer = setTimeout(giveUp, FIRST_ENTRY_TIMEOUT_MS)
   const tail = openLogTail(
     connection,
-    { group: group.group, partition, from: () => seq },
+    { group, partition, from: () => seq },
     {
       onLogInfo: ({ firstSeq }) => void (firstSeq > seq && resolve(undefined)),
-      onUnavailable: () => undefined, // the tail retries
-      onEntries: ([entry]) => resolve(entry),
+      onUnavailable: (why) => void (detail = why), // the tail retries
+      onEntries: (entries) => resolve((ahead?.entries(partition, entries) ?? entries)[0]),
     },
   )
   try {
     const entry = await promise
     if (entry?.seq !== seq) return "truncated"
-    const cursor = new LogCursor({ logId: group.logIds[partition] ?? "" })
+    const cursor = new LogCursor({ logId })
     cursor.restore({ ...cursor.position, seq: seq - 1 })
     cursor.follow(entry)
     return cursor.position

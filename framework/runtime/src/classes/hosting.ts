@@ -205,3 +205,10 @@ function sizeOf(group: GroupDescriptor): number {
 export function isReplicationMode(mode: Mode): mode is ReplicationMode {
   return "clientKey" in mode && "replica" in mode && "client" in mode
 }
+
+/** Returns the mode with the largest quorum among those of a group's classes. */
+export function strictestModeOf(actors: ReadonlyArray<ActorClass>, group: GroupDescriptor): ReplicationMode {
+  return actors
+    .map((actorClass) => validatedReplicationModeOf(actorClass, group))
+    .reduce((most, other) => (other.quorum > most.quorum ? other : most))
+}

@@ -1,7 +1,17 @@
 // The operator's questions to replicas. `ask` sends any of them, and `serve` answers it. Replicas and operators of
 // all versions exchange these bytes, and the permissions of all versions allow these subjects.
 import { randomBytes } from "node:crypto"
-import { ClientId, digest, encode, OPERATOR_SOURCE, Partition, printable, ReplicaId } from "@lockstep/core"
+import {
+  ClientId,
+  digest,
+  encode,
+  OPERATOR_SOURCE,
+  Partition,
+  printable,
+  ReplicaId,
+  PARTITIONS_MAX,
+  type Partitioning,
+} from "@lockstep/core"
 import {
   type Connection,
   type GroupDescriptor,
@@ -9,7 +19,7 @@ import {
   messageSignerForLog,
   signatureVerifierForLog,
 } from "@lockstep/nats"
-import type { MoveProgress } from "@lockstep/replication"
+import { type MoveProgress, type SplitProgress } from "@lockstep/replication"
 import type { ClassData } from "../classes/class-data.ts"
 import type { ClassShape } from "../classes/class-shape.ts"
 import type { ActivityQuery, ActivityReport } from "../reports/activity-report.ts"
@@ -337,6 +347,58 @@ export const MOVE: Question<GroupPlace, MoveRequest, MoveProgress> = {
   requestsPerSecond: 500,
   resendMs: 250,
   isDroppable: false,
+}
+
+export interface SplitRequest {
+  /** The partitions that the replica should prepare, if any. */
+  readonly wanted: Partitioning | undefined
+  /** The number in the group's metadata. A replica that knows a lower one reads the metadata. */
+  readonly published: number
+}
+
+export interface SplitAnswer {
+  readonly progress: ReadonlyArray<readonly [partition: number, progress: SplitProgress]>
+  readonly decides: string
+  /** The number of voters that must report the same, according to this replica. */
+  readonly quorum: number
+  /** The reason that the replica cannot read the logs of new partitions. */
+  readonly obstacle?: string | undefined
+}
+
+/**
+ * Asks for the state of splits in all partitions that a replica hosts. The subjects are those of {@link OFFER}, whose
+ * decoders ignore these bytes.
+ */
+export const SPLIT: Question<GroupPlace, SplitRequest, SplitAnswer> = {
+  audience: "each",
+  requestSubject: OFFER.requestSubject,
+  answerSubject: OFFER.answerSubject,
+  encodeRequest: ({ wanted, published }, { id }) => encodeJson({ split: id, ...wanted, published }),
+  decodeRequest(bytes) {
+    const { split: id, partitions, tags, published } = decodeJson(bytes)
+    const isCount = Number.isInteger(partitions) && Number(partitions) <= PARTITIONS_MAX
+    const wanted = isCount ? { partitions: Number(partitions), tags: tags === true } : undefined
+    const request = { wanted, published: Number(published) }
+    return typeof id === "string" ? { id, request } : undefined
+  },
+  encodeAnswer: (answer, id) => encodeJson({ split: id, ...answer }),
+  decodeAnswer(bytes, id) {
+    const { split, progress, decides, quorum, obstacle }: SplitAnswer & { split: unknown } = JSON.parse(
+      textOf(bytes),
+    )
+    if (split !== id || !progress.every(([, { applied }]) => Number.isSafeInteger(applied))) return undefined
+    return {
+      progress,
+      decides,
+      quorum: Number(quorum),
+      obstacle: obstacle && printable(obstacle.slice(0, 1000)),
+    }
+  },
+  requestBytesMax: 8 * KIB,
+  answerBytesMax: 4 * MIB,
+  requestsPerSecond: 200,
+  resendMs: 100,
+  isDroppable: true,
 }
 
 /** The reply to an {@link INSPECTION}. The asker validates `answer`. */

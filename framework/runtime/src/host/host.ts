@@ -5,6 +5,7 @@ import {
   defineActors,
   DefinitionError,
   superviseProcess,
+  OUTBOX_CLASS,
 } from "@lockstep/actor"
 import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
@@ -53,6 +54,9 @@ import { serveActivity } from "./activity-server.ts"
 import { allowTelemetryInCommands } from "../telemetry/traces/in-commands.ts"
 import { exportBackupMetrics } from "../telemetry/metrics/backup-metrics.ts"
 import { checkWatchdogSettings } from "../watchdog/partition-watch.ts"
+import { KnownGroup } from "./known-group.ts"
+import { OldCallers } from "./old-callers.ts"
+import { SplitFollower } from "./split-follower.ts"
 
 export type { Host, HostReport, WaitingGroup } from "./running-host.ts"
 
@@ -140,35 +144,36 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     checkSigningKey(connection.key, group, `replica-${replica}`)
     checkMayHost(group, options)
     checkRoomForMessages(options.actors, group, connection)
-    const modes = options.actors.map((one) => validatedReplicationModeOf(one, group))
-    const hasJournal = modes.some(({ uses }) => uses.includes("journal"))
-    const all = await completeSetup({ connection, group, replica, options, ahead }, onEvent)
+    const uses = options.actors.flatMap((one) => validatedReplicationModeOf(one, group).uses)
+    const known = new KnownGroup(connection, group)
+    const shared = await completeSetup({ connection, group, replica, options, ahead }, onEvent)
+    const splits = new SplitFollower(shared, known, hosted)
+    const all = { ...shared, nursery: splits }
     const turn = new LoadTurn(connection, () => options.otherGroups?.() ?? [])
-    const placement = new PlacementFollower(all, hosted)
+    const placement = new PlacementFollower(all, known, hosted)
     const first = placement.selectFirst()
     const seeds = await installSeeds({ ...all, beforeLongLoad: () => turn.begin() }, first)
-    const disks = hasJournal && !needsLog(options) ? await openDiskMarkers(all, seeds) : []
+    const disks = uses.includes("journal") && !needsLog(options) ? await openDiskMarkers(all, seeds) : []
     serveClasses(all)
     for (const [index, partition] of first.entries())
       hosted.open({ ...all, partition, disk: disks[partition], seed: seeds[index]?.checkpoint }, first.length)
-    exportBackupMetrics(
-      connection,
-      { group: group.group, partition: Partition(0), replica },
-      options.backupEveryMs,
-    )
+    const firstPlace = { group: group.group, partition: Partition(0), replica }
+    exportBackupMetrics(connection, firstPlace, options.backupEveryMs)
     all.history.commit(openedPartitionsOf(all, hosted.all))
     serveClassCensus(all, hosted)
     for (const detail of classWarningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
-    watch = new LogStatusPoller(connection, group, onEvent, {
+    watch = new LogStatusPoller(connection, () => known.descriptor, onEvent, {
       isHosted: (one) => hosted.get(one) !== undefined,
     })
-    const running = hostOf({ ...all, watch, hosted, drain, forbidden })
-    if (needsLog(options)) placement.start(running)
-    else parts.push(watchRosters(all, hosted))
-    const backups = new RunningState(all, hosted, (detail) => {
+    const running = hostOf({ ...all, known, watch, hosted, drain, forbidden })
+    if (needsLog(options)) {
+      placement.start(running)
+      splits.start(placement)
+    } else parts.push(watchRosters(all, hosted))
+    const backups = new RunningState({ ...all, known }, hosted, (detail) => {
       void drain().then(() => notifyListener(options.onEvent, { event: "retired", detail }))
     })
-    parts.push(placement, watch, backups)
+    parts.push(splits, placement, watch, backups)
     serveStatusRequests(connection, running, hosted)
     void turn.end()
     return running
@@ -182,10 +187,10 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
 async function completeSetup(
   joined: Pick<GroupSetup, "connection" | "group" | "replica" | "options" | "ahead">,
   onEvent: (event: HostEvent) => void,
-): Promise<GroupSetup> {
+): Promise<Omit<GroupSetup, "nursery">> {
   const { connection, group, replica, options } = joined
   const activity = serveActivity(connection, { group, replica, actors: options.actors })
-  const loaded = { ...joined, activity, ...(await loadCode(options, onEvent)) }
+  const loaded = { ...joined, activity, oldCallers: new OldCallers(), ...(await loadCode(options, onEvent)) }
   return { ...loaded, history: await ClassShapeHistory.check(loaded) }
 }
 
@@ -274,7 +279,9 @@ function watchRosters(
 }
 
 function hostOf({
-  group,
+  known,
+  oldCallers,
+  history,
   replica,
   build,
   watch,
@@ -282,14 +289,19 @@ function hostOf({
   drain,
   options,
   forbidden,
-}: Pick<Host, "group" | "replica" | "build" | "drain"> & {
+}: Pick<Host, "replica" | "build" | "drain"> & {
+  readonly known: KnownGroup
+  readonly oldCallers: OldCallers
+  readonly history: ClassShapeHistory
   readonly options: HostOptions
   readonly forbidden: ReadonlyArray<string>
   readonly watch: LogStatusPoller
   readonly hosted: HostedPartitions
 }): GroupHost {
   return {
-    group,
+    get group() {
+      return known.descriptor
+    },
     replica,
     build,
     get logs() {
@@ -305,7 +317,11 @@ function hostOf({
       return hosted.all.every(({ status }) => status.caughtUp)
     },
     report() {
-      return replicaReportOf(this, options, forbidden)
+      return replicaReportOf(this, options, {
+        forbiddenChannels: forbidden,
+        oldCallers: oldCallers.names,
+        isMessagingRemoved: history.removed.includes(OUTBOX_CLASS.type),
+      })
     },
     handOver({ to, partition }) {
       const next = ReplicaId(to)

@@ -23,7 +23,7 @@ const FULL_FRACTION = 0.95
  */
 export class LogStatusPoller {
   readonly #connection: Connection
-  readonly #group: GroupDescriptor
+  readonly #group: () => GroupDescriptor
   readonly #onEvent: (event: HostEvent & { readonly partition: number }) => void
   readonly #pollMs: number
   readonly #isHosted: ((partition: number) => boolean) | undefined
@@ -35,7 +35,7 @@ export class LogStatusPoller {
 
   constructor(
     connection: Connection,
-    group: GroupDescriptor,
+    group: () => GroupDescriptor,
     onEvent: (event: HostEvent & { readonly partition: number }) => void,
     {
       pollMs = POLL_MS,
@@ -66,7 +66,7 @@ export class LogStatusPoller {
 
   async #poll(): Promise<void> {
     try {
-      const copies = await readServerLogCopyStates(this.#connection, this.#group, this.#isHosted)
+      const copies = await readServerLogCopyStates(this.#connection, this.#group(), this.#isHosted)
       if (this.#isClosed) return
       // Keep the previous status of a log that cannot be read now.
       this.#logs = copies.map((found, index) => logStatusOf(found) ?? this.#logs[index] ?? UNKNOWN)

@@ -47,6 +47,8 @@ import { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import { ReplicationTracer } from "../telemetry/traces/replication-tracer.ts"
+import type { OldCallers } from "./old-callers.ts"
+import { PartitionDivider } from "./partition-divider.ts"
 
 /**
  * Runs one partition of a replica by performing the I/O for its protocol, which does no I/O itself. Feeds
@@ -55,6 +57,9 @@ import { ReplicationTracer } from "../telemetry/traces/replication-tracer.ts"
  */
 export class ReplicaHost {
   readonly compaction: ReplicaCompaction
+  /** Undefined unless the replica could split the partition. */
+  readonly divider: PartitionDivider | undefined
+  readonly #oldCallers: OldCallers
   #protocol: ReplicaProtocol
   readonly #parts: ReplicaComponents
   readonly #log: ReplicaLogClient | undefined
@@ -114,9 +119,7 @@ export class ReplicaHost {
     const tracer = new ExecutionTracer(executed, replications)
     const callers = (): CallerIdentityMode => this.#parts.callers
     const observer = new ExecutionObserver(tracer, { ...started, place, traceKeys, callers, onEvent })
-    const showsKeys = traceKeys || started.environment === "development"
-    const hasPrimary = mode.traits.executes === "primary"
-    this.#largeActors = new LargeActorReporter({ partition, definitions, hasPrimary, showsKeys, onEvent })
+    this.#largeActors = createLargeActorReporter(started, mode, onEvent)
     const listener = { onInput, onEvent, status: this.#currentStatus }
     this.#parts = new ReplicaComponents(started, { mode, observer, replications }, listener)
     this.compaction = new ReplicaCompaction({ ...place, dataDir: options.dataDir }, this.#parts, onInput)
@@ -125,6 +128,8 @@ export class ReplicaHost {
     const { applied: seq, actors } = protocol.status
     if (isRestored && seq > 0) onEvent({ event: "restored", partition, seq, actors })
     this.#reportLoss()
+    this.#oldCallers = started.oldCallers
+    if (mode.restore?.inherit !== undefined) this.divider = this.#createDivider(started)
     const identity = logIdentityOf(group, partition)
     if (mode.uses.includes("log"))
       this.#log = new ReplicaLogClient(
@@ -178,6 +183,7 @@ export class ReplicaHost {
     return [
       () => this.#log?.stopReading(),
       () => clearInterval(timer),
+      () => this.divider?.close(),
       () => this.#parts.checkpoints?.stopTransfers(),
       () => this.#peers.close(),
       () => this.#channels?.close(),
@@ -192,6 +198,19 @@ export class ReplicaHost {
         : []),
       ...(traits.decides === "primary" ? [subscribeToHandOverRequests(connection, place, this)] : []),
     ]
+  }
+
+  #createDivider({ options: { dataDir }, nursery }: ReplicaSetup): PartitionDivider | undefined {
+    const [{ checkpoints, isOrphaned }, place] = [this.#parts, this.#place]
+    if (dataDir === undefined || checkpoints?.source === undefined || isOrphaned) return undefined
+    return new PartitionDivider({
+      place,
+      dataDir,
+      checkpoints,
+      nursery,
+      view: () => this.#currentStatus()?.split?.(),
+      onError: (error) => this.#onEvent({ event: "checkpoint-failed", partition: place.partition, error }),
+    })
   }
 
   readonly #share = (span: DerivedSpan): void =>
@@ -330,6 +349,7 @@ export class ReplicaHost {
       if (input._tag === "Journaled") this.#disk?.markJournaled()
       else if (input._tag === "JournalFailed") this.#journalError = input.error
       else if (input._tag === "JournalResumed") this.#journalError = undefined
+      else if (input._tag === "Persisted") this.divider?.stored(input.seq)
       const nowMs = performance.now()
       this.#times?.refillBudget(nowMs)
       const now = { monotonicMs: nowMs, wallMs: this.#ahead?.now() ?? Date.now() }
@@ -390,8 +410,7 @@ export class ReplicaHost {
       case "Recovered":
         return this.#markRecovered()
       case "Persist":
-        this.#largeActors.observeCheckpoint(output.changes)
-        return requirePart(this.#parts.checkpoints).persist(output.changes)
+        return this.#persist(output)
       case "Compacted":
         return this.compaction.erase(output)
       case "Request":
@@ -423,8 +442,15 @@ export class ReplicaHost {
     }
   }
 
+  #persist({ changes }: ReplicaOutput & { readonly _tag: "Persist" }): void {
+    this.#largeActors.observeCheckpoint(changes)
+    this.divider?.taken(changes)
+    requirePart(this.#parts.checkpoints).persist(changes)
+  }
+
   #sendVote({ to, bytes }: ReplicaOutput & { readonly _tag: "Send" }): void {
     const { group, replica } = this.#place
+    this.#oldCallers.note(to)
     for (const part of splitVote(bytes, this.#connection.payloadBytesMax))
       this.#connection.publishUnlessCongested(voteSubject(group, replica, to), part)
   }
@@ -499,8 +525,7 @@ export class ReplicaHost {
         ...(takesOverAt !== undefined && { takesOverAt }),
       }),
     )
-    this.#log?.forgetAppends()
-    this.#protocol = begun ?? this.#parts.createProtocol(probationOptions)
+    this.#replaceProtocol(begun ?? this.#parts.createProtocol(probationOptions))
     const { applied: seq, actors } = this.#protocol.status
     if (isWhole) this.#onEvent({ event: "installed", partition: this.#place.partition, seq, actors })
     this.#log?.reattach()
@@ -508,9 +533,14 @@ export class ReplicaHost {
 
   #reload(): void {
     const begin = (beginning = {}): ReplicaProtocol => this.#parts.createProtocol(beginning)
-    this.#log?.forgetAppends()
-    this.#protocol = this.#parts.checkpoints?.restore(begin) ?? begin()
+    this.#replaceProtocol(this.#parts.checkpoints?.restore(begin) ?? begin())
     this.#log?.reattach()
+  }
+
+  #replaceProtocol(protocol: ReplicaProtocol): void {
+    this.#log?.forgetAppends()
+    this.#protocol = protocol
+    this.divider?.restart()
   }
 
   /**
@@ -532,11 +562,9 @@ export class ReplicaHost {
     // Without a log to replay, keep the current roster. Otherwise the replica would revert to the roster from
     // process start.
     const { roster } = this.#protocol.status
-    this.#log?.forgetAppends()
-    this.#protocol = this.#parts.createProtocol({
-      probation: "open",
-      ...(this.#log === undefined && { roster }),
-    })
+    this.#replaceProtocol(
+      this.#parts.createProtocol({ probation: "open", ...(this.#log === undefined && { roster }) }),
+    )
     this.#caughtUp = false
     this.#log?.reopen()
     this.#reportLoss()
@@ -562,4 +590,14 @@ function requirePart<Part>(part: Part | undefined): Part {
     "the replication mode needs a component (such as the log or the journal) that the replica did not open: add the component to the `uses` list in the mode's definition",
   )
   return part
+}
+
+function createLargeActorReporter(
+  { partition, definitions, options, environment }: ReplicaSetup,
+  { traits }: ReplicationMode,
+  onEvent: (event: HostEvent) => void,
+): LargeActorReporter {
+  const showsKeys = options.traceKeys === true || environment === "development"
+  const hasPrimary = traits.executes === "primary"
+  return new LargeActorReporter({ partition, definitions, hasPrimary, showsKeys, onEvent })
 }

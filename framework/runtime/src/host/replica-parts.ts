@@ -15,7 +15,13 @@ import {
   type Partition,
   type ReplicaId,
 } from "@lockstep/core"
-import { type Connection, type Environment, foundersOf, type GroupDescriptor } from "@lockstep/nats"
+import {
+  type Connection,
+  type Environment,
+  foundersOf,
+  type GroupDescriptor,
+  logSemanticsOf,
+} from "@lockstep/nats"
 import {
   type Checkpoint,
   OrphanedReplica,
@@ -51,6 +57,8 @@ import { processActorHeadroom, isHeapCrowded } from "../storage/memory-limits.ts
 import { PartitionWatch } from "../watchdog/partition-watch.ts"
 import { StuckFile } from "../storage/stuck-file.ts"
 import { TrailFile } from "../storage/trail-file.ts"
+import type { OldCallers } from "./old-callers.ts"
+import type { Nursery } from "./partition-divider.ts"
 
 /** Everything needed to start one partition of a replica. */
 export interface ReplicaSetup {
@@ -79,6 +87,9 @@ export interface ReplicaSetup {
   readonly history: ClassShapeHistory
   /** Keeps recent calls and errors for the console. */
   readonly activity: ActivityRecorder
+  /** Starts the children of a partition that divides. */
+  readonly nursery: Nursery
+  readonly oldCallers: OldCallers
   /** Timing metrics. Undefined if metrics are disabled. */
   readonly times: ReplicaTimings | undefined
 }
@@ -216,7 +227,7 @@ export class ReplicaComponents {
       ...this.#place,
       definitions,
       determinism,
-      partitions: group.partitions,
+      partitions: group.splits?.firstPartitions ?? group.partitions,
       tags: group.tags,
       callers: this.callers,
       checkpointEveryBatches: group.checkpointEveryBatches,
@@ -242,7 +253,7 @@ export class ReplicaComponents {
     const { group, options, build, environment, times, ahead } = this.#setup
     return {
       build,
-      semantics: group.semantics ?? LEGACY_SEMANTICS_VERSION,
+      semantics: logSemanticsOf(group, this.#setup.partition) ?? LEGACY_SEMANTICS_VERSION,
       mayWaive: environment === "development",
       acceptsEngines: options.accept?.includes("other-engine") === true,
       caution: quorumSizesOf(options.actors, group),

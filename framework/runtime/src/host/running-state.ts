@@ -1,6 +1,12 @@
 import { defineActor } from "@lockstep/actor"
 import { Partition } from "@lockstep/core"
-import { originFromMetadata, parseLogIdentity, readStreamInfo, streamName } from "@lockstep/nats"
+import {
+  originFromMetadata,
+  parseLogIdentity,
+  readStreamInfo,
+  streamName,
+  type GroupDescriptor,
+} from "@lockstep/nats"
 import type { ReplicaStatus } from "@lockstep/replication"
 import { classShapeOf } from "../classes/class-shape.ts"
 import { usesLog } from "../classes/hosting.ts"
@@ -12,8 +18,11 @@ import type { ReplicaHost } from "./replica-host.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
 import { type Offer, offeredCheckpointOf, type OfferRequest } from "../reports/offer.ts"
 import { partitionFilesIn } from "../storage/file-names.ts"
+import type { KnownGroup } from "./known-group.ts"
 
-type RunningReplica = Pick<ReplicaSetup, "connection" | "group" | "replica" | "options">
+type RunningReplica = Pick<ReplicaSetup, "connection" | "replica" | "options"> & {
+  readonly known: KnownGroup
+}
 
 /** Interval at which a replica that does not read its log checks whether a restore has replaced it. */
 const POLL_MS = 2000
@@ -40,7 +49,7 @@ export class RunningState {
     this.#replica = replica
     this.#partitions = partitions
     this.#retire = retire
-    const { connection, group, options } = replica
+    const [{ connection, options }, group] = [replica, this.#group]
     const readsLog = options.actors.some(usesLog)
     const poll = (): void => {
       const { all } = partitions
@@ -59,6 +68,10 @@ export class RunningState {
   close(): void {
     this.#isClosed = true
     for (const stop of this.#stops) stop()
+  }
+
+  get #group(): GroupDescriptor {
+    return this.#replica.known.descriptor
   }
 
   #answer(request: OfferRequest, id: string): Offer | undefined {
@@ -91,7 +104,7 @@ export class RunningState {
 
   /** Names the files that remain of a partition that other replicas host. */
   #leftoversOf(index: number): ReadonlyArray<string> {
-    const { group, replica, options } = this.#replica
+    const [{ replica, options }, group] = [this.#replica, this.#group]
     if (group.logIds[index] === undefined) return [`has no partition ${index}`]
     const names = partitionFilesIn(options.dataDir, {
       group: group.group,
@@ -106,11 +119,11 @@ export class RunningState {
     return {
       isRunning: true,
       compacts: true,
-      partitions: this.#replica.group.partitions,
+      partitions: this.#group.partitions,
       mode: definitions[0]?.mode.kind ?? "",
       shapes: definitions.map(classShapeOf),
-      logId: this.#replica.group.logIds[0] ?? "",
-      durable: this.#replica.group.logIds.map((_, index) => this.#partitions.get(index)?.status.durable ?? 0),
+      logId: this.#group.logIds[0] ?? "",
+      durable: this.#group.logIds.map((_, index) => this.#partitions.get(index)?.status.durable ?? 0),
       foreign: this.#partitions.all.reduce((sum, { status }) => sum + (status.quorums?.().foreign ?? 0), 0),
     }
   }
@@ -119,7 +132,7 @@ export class RunningState {
   async #retireIf(condition: "missing" | "replaced"): Promise<void> {
     if (this.#isChecking) return
     this.#isChecking = true
-    const { connection, group } = this.#replica
+    const [{ connection }, group] = [this.#replica, this.#group]
     const count = condition === "missing" ? group.partitions : 1
     const fates = group.logIds.slice(0, count).map(async (logId, index) => {
       const info = await readStreamInfo(connection, streamName(group.group, Partition(index)))

@@ -2,16 +2,16 @@ import { statfsSync } from "node:fs"
 import { type ActorDefinition, defineActor } from "@lockstep/actor"
 import type { Build } from "@lockstep/core"
 import type { Connection, GroupDescriptor } from "@lockstep/nats"
-import { DEFAULT_CLIENT_LIMITS } from "@lockstep/replication"
+import { DEFAULT_CLIENT_LIMITS, type ReplicationMode } from "@lockstep/replication"
 import type { HostStatus } from "../reports/deprecated-names.ts"
 import type { HostOptions } from "./host-options.ts"
 import type { HostedPartitions } from "./hosted-partitions.ts"
-import { validatedReplicationModeOf } from "../classes/hosting.ts"
 import { type LogStatus, partitionReportOf, type ReplicaReport } from "../reports/replica-report.ts"
 import { answerOutboxQuery } from "../reports/outbox-query.ts"
 import { classShapeOf } from "../classes/class-shape.ts"
 import { OUTBOX, STATUS, isOperatorProof, LIFT, liftClaimOf } from "../control/questions.ts"
 import { serve } from "../control/serve.ts"
+import { strictestModeOf } from "../classes/hosting.ts"
 
 interface Reporter {
   readonly group: GroupDescriptor
@@ -44,14 +44,20 @@ export function serveStatusRequests(
   })
 }
 
+interface ReportedFacts {
+  readonly forbiddenChannels: ReadonlyArray<string>
+  readonly oldCallers: ReadonlyArray<string>
+  readonly isMessagingRemoved: boolean
+}
+
 export function replicaReportOf(
   host: Reporter,
   { actors, dataDir, drainMs }: HostOptions,
-  forbiddenChannels: ReadonlyArray<string>,
+  { forbiddenChannels, oldCallers, isMessagingRemoved }: ReportedFacts,
 ): ReplicaReport {
-  const { kind, traits, quorum, uses } = actors
-    .map((actorClass) => validatedReplicationModeOf(actorClass, host.group))
-    .reduce((most, other) => (other.quorum > most.quorum ? other : most))
+  const mode = strictestModeOf(actors, host.group)
+  const { kind, traits, quorum, uses } = mode
+  const splitObstacle = splitObstacleOf(mode, { dataDir, isMessagingRemoved })
   return {
     replica: host.replica,
     group: host.group.group,
@@ -63,6 +69,9 @@ export function replicaReportOf(
     followsPlacement: true,
     routesByTags: true,
     workflows: Object.fromEntries(actors.map(defineActor).flatMap(workflowVersionsOf)),
+    splits: true,
+    ...(splitObstacle && { splitObstacle }),
+    ...(oldCallers.length > 0 && { oldCallers }),
     ...(forbiddenChannels.length > 0 && { forbiddenChannels }),
     engine: host.build.parts.get("Node"),
     mode: { kind, decides: traits.decides, quorum, usesLog: uses.includes("log") },
@@ -79,6 +88,30 @@ export function replicaReportOf(
         host.logs[index],
       ),
     ),
+  }
+}
+
+function splitObstacleOf(
+  { kind, restore, storage }: ReplicationMode,
+  {
+    dataDir,
+    isMessagingRemoved,
+  }: { readonly dataDir: string | undefined; readonly isMessagingRemoved: boolean },
+): ReplicaReport["splitObstacle"] {
+  const remedy =
+    "create a group with more partitions, and copy the actors with lockstep export and lockstep import"
+  if (restore?.inherit === undefined) return { problem: `runs the mode ${kind}, which cannot split`, remedy }
+  if (storage === "shards")
+    return { problem: "stores erasure-coded checkpoints, which cannot be divided", remedy }
+  if (dataDir === undefined)
+    return {
+      problem: "has no data directory",
+      remedy: 'give every replica a `dataDir`, which `develop()` does with `storage: "disk"`',
+    }
+  if (!isMessagingRemoved) return undefined
+  return {
+    problem: "stores the messages and timers of removed classes, and cannot divide them",
+    remedy: "deploy a class with `messaging: true`",
   }
 }
 

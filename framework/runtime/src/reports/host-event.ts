@@ -291,7 +291,7 @@ type GroupEvent =
    * files are kept. Host the replica again to join the restored group.
    */
   | { readonly event: "retired"; readonly detail: string }
-  /** A partition of a placed group is moving to this replica, which begins to copy its state. */
+  /** The replica has started a partition that a split has added, or one that is moving to it and must be copied. */
   | { readonly event: "partition-added"; readonly partition: number }
   /** A partition of a placed group has moved to other replicas. This one stops it, and deletes its files. */
   | { readonly event: "partition-removed"; readonly partition: number }

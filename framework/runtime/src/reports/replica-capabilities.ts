@@ -20,6 +20,8 @@ const REPLICA_CAPABILITIES = {
   RunActions: ({ actsOnRuns }) => actsOnRuns === true,
   /** Since 0.1.0. Earlier `multiMaster` replicas ignore a new roster. */
   SiteChanges: ({ followsRosters }) => followsRosters === true,
+  /** Since 0.2.0. Earlier replicas ignore the entries of a split. */
+  Splits: ({ splits }) => splits === true,
   /** Since 0.2.0. Earlier replicas ignore the entries that skip a call or lift a quarantine. */
   StuckCalls: ({ partitions }) =>
     partitions.every((one) => one.quarantine !== undefined || one.lostLog !== undefined),

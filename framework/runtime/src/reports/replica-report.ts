@@ -2,6 +2,7 @@ import type { ServerLogCopyState } from "@lockstep/nats"
 import type { HostStatus } from "./deprecated-names.ts"
 import { messagingReportOf, REPORTED_CHANNELS_MAX } from "./messaging-report.ts"
 import type { ClassShape } from "../classes/class-shape.ts"
+import { type MessagingView, type SplitView } from "@lockstep/replication"
 
 /** Size and health of one partition's log, as reported by the NATS servers. */
 export interface LogStatus {
@@ -83,6 +84,12 @@ export interface ReplicaReport {
   readonly routesByTags?: true
   /** Whether the replica can take part in a placed group. Absent before 0.2.0. */
   readonly followsPlacement?: true
+  /** Whether the replica can take part in a split. Absent before 0.2.0. */
+  readonly splits?: true
+  /** The reason that the replica cannot divide its partitions, as the predicate of a sentence. Absent if it can. */
+  readonly splitObstacle?: { readonly problem: string; readonly remedy: string }
+  /** The callers of earlier versions of Lockstep that the replica has answered in the last five minutes. Absent if none. */
+  readonly oldCallers?: ReadonlyArray<string>
   /** The version of each of the replica's workflows, by `Class.method`. Absent before 0.1.0. */
   readonly workflows?: Readonly<Record<string, number>>
   /** Subjects of channels that the servers have forbidden the replica to use since it started. Absent if none. */
@@ -141,8 +148,39 @@ export function partitionReportOf(
     ...(status.messaging && {
       messaging: messagingReportOf(status.messaging(), Math.floor(REPORTED_CHANNELS_MAX / partitions)),
     }),
+    // Absent unless the replica executes the partition in a mode that can split.
+    ...(status.split && { split: splitReportOf(status.split(), status.messaging?.().outbox) }),
     // Each backup's lag, converted because a Map does not serialise to JSON.
     term: term && { ...term, lag: Object.fromEntries(term.lag) },
     reign: reign && { ...reign, lag: Object.fromEntries(reign.lag) },
+  }
+}
+
+/** One partition's part in splits. */
+export interface SplitReport {
+  /** The group's number of partitions, as far as this partition's own actors are concerned. */
+  readonly partitions: number
+  /** Present while a split holds the partition's messages, or the partition still has the actors that have left it. */
+  readonly unsettled?:
+    | { readonly group: string; readonly to: number; readonly phase: "held" | "divided" }
+    | undefined
+  /** The number of timers, runs, waiting messages, dead letters and batches of events. A new partition must load them. */
+  readonly outboxRows: number
+}
+
+function splitReportOf(
+  { partitions, state: { phase } }: SplitView,
+  outbox: MessagingView["outbox"] | undefined,
+): SplitReport {
+  let outboxRows = outbox
+    ? outbox.timers.size + outbox.runs.size + outbox.inboxSize + outbox.deadLetterCount
+    : 0
+  for (const { trimmed, last } of outbox?.events.all() ?? []) outboxRows += last.number - trimmed.number
+  if (phase._tag === "Open") return { partitions, outboxRows }
+  const { group, to } = phase.attempt
+  return {
+    partitions,
+    outboxRows,
+    unsettled: { group, to, phase: phase._tag === "Held" ? "held" : "divided" },
   }
 }

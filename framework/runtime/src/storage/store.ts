@@ -199,6 +199,13 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     for (const old of this.#changed.keys()) if (old <= oldest) this.#changed.delete(old)
   }
 
+  /** Adds rows to a store that has no checkpoint yet, without an fsync. `write` completes them at the same `seq`. */
+  writeRows(seq: number, rows: CheckpointChanges["rows"]): void {
+    this.#transaction(() => {
+      for (const [id, bytes] of rows) this.#statements.setRow.run(bucketOfRow(id), id, seq, bytes ?? null)
+    }, "later")
+  }
+
   /**
    * Stores one bucket of a checkpoint that is being fetched from a peer, without waiting for an fsync. If a
    * crash loses or corrupts the bucket, the later check of the checkpoint's digest detects it.
@@ -387,6 +394,8 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
    */
   #findChanges(): void {
     const changed = new Map<number, Array<BucketChanges>>()
+    this.#changed = changed
+    if (this.#oldest === this.#newest()?.seq) return // the query would read every row
     for (const row of this.#database
       .prepare(
         `SELECT bucket, ${ID_AS_BLOB_SQL}, seq, bytes IS NULL AS gone FROM row WHERE seq > ? ORDER BY bucket, id, seq`,
@@ -399,7 +408,6 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
       if (last?.bucket !== bucket) changes.push((last = { bucket, present: [], gone: [] }))
       last[gone === 1 ? "gone" : "present"].push(decodeRowId(name))
     }
-    this.#changed = changed
   }
 
   /** Runs `work` in a transaction. With `synced: "later"`, the commit does not wait for an fsync. */
@@ -422,6 +430,22 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
   /** Rolls back the open transaction, if any. After a disk error, SQLite has already rolled back. */
   #rollBack(): void {
     if (this.#database.isOpen && this.#database.isTransaction) this.#database.exec("ROLLBACK")
+  }
+}
+
+/** Whether a partition that is not running has a readable checkpoint of this log. Changes no file. */
+export function storesCheckpoint(
+  directory: string | undefined,
+  of: ReplicaLocation & { readonly logId: string },
+): boolean {
+  if (directory === undefined || !existsSync(join(directory, `${fileStemOf(of)}.sqlite`))) return false
+  const store = new CheckpointStore(directory, of)
+  try {
+    return store.headers().some(({ seq, log }) => seq > 0 && log === of.logId)
+  } catch {
+    return false
+  } finally {
+    store.close()
   }
 }
 

@@ -12,7 +12,9 @@ type Listener = (found: GroupDescriptor) => void
 
 interface GroupReader {
   describe(group: GroupName): Promise<GroupDescriptor>
-  readLog(address: PartitionAddress): Promise<{ readonly logId: string; readonly roster: Roster }>
+  readLog(
+    address: PartitionAddress,
+  ): Promise<{ readonly logId: string; readonly roster: Roster; readonly partitions?: number }>
 }
 
 interface PlacedGroup {
@@ -86,7 +88,7 @@ export class GroupLookups {
   async #read(group: GroupName): Promise<GroupDescriptor> {
     const placed = this.#placed.get(group)
     if (placed !== undefined) {
-      const partitions = [...placed.heard.add(Partition(0))] // any log shows that the group has been restored
+      const partitions = [...placed.heard.add(Partition(0))] // the first log shows a restore or a split
       placed.heard.clear()
       await Promise.all(partitions.map((partition) => this.#reread(placed, partition)))
       if (this.#placed.has(group)) return placed.descriptor
@@ -107,7 +109,7 @@ export class GroupLookups {
       placed.reading.delete(partition)
       if (log === undefined) return
       const { rosters } = placed.descriptor
-      if (log.logId !== logIds[partition]) this.#placed.delete(group)
+      if (log.logId !== logIds[partition] || (log.partitions ?? 0) > logIds.length) this.#placed.delete(group)
       else if (log.roster.epoch > (rosters[partition]?.epoch ?? 0))
         this.#announce(
           (placed.descriptor = { ...placed.descriptor, rosters: rosters.with(partition, log.roster) }),

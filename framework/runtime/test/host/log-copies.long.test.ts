@@ -22,7 +22,12 @@ it("LogWatch reports a follower that loses entries after the first poll", async 
   for (let i = 0; i < 60; i++)
     await connection.nats.request("cmd.main.0.client.c", entry, { timeout: 10_000 })
   const events: Array<HostEvent> = []
-  const watch = new LogStatusPoller(connection, group, (event) => events.push(event), { pollMs: 500 })
+  const watch = new LogStatusPoller(
+    connection,
+    () => group,
+    (event) => events.push(event),
+    { pollMs: 500 },
+  )
   onTestFinished(() => watch.close())
   const missing = () => watch.logs[0]?.copies.map((copy) => copy.missing)
   await expect.poll(missing, { timeout: 60_000 }).toEqual([0, 0, 0])

@@ -25,7 +25,11 @@ describe("LogWatch", () => {
     for (const index of globSync(join(storeDir, "**/LOG_main_0/msgs/index.db"))) rmSync(index)
     await server.restart()
     const events: Array<HostEvent> = []
-    const watch = new LogStatusPoller(connection, group, (event) => events.push(event))
+    const watch = new LogStatusPoller(
+      connection,
+      () => group,
+      (event) => events.push(event),
+    )
     await expect.poll(() => events.length, { timeout: 20_000 }).toBe(2)
     watch.close()
     const partition = 0

@@ -1,0 +1,100 @@
+import { randomUUID } from "node:crypto"
+import { type GroupName, Partition, type Roster, SEMANTICS_VERSION } from "@lockstep/core"
+import type { StreamInfo } from "@nats-io/jetstream"
+import { logIdentityMetadata, parseLogIdentity } from "../auth/signed-log.ts"
+import { type Connection, LogUnavailable } from "../connection/connection.ts"
+import { INITIAL_REPLICAS_METADATA_KEY, rosterFromMetadata } from "../log/roster-metadata.ts"
+import { addStream, readStreamInfo } from "../log/stream.ts"
+import { updateStream } from "../log/stream-update.ts"
+import { streamName } from "../log/subjects.ts"
+import { type GroupDescriptor, GroupMismatch, META, isChildLogOf } from "./group.ts"
+import { writeRosterToStreamMetadata } from "./membership.ts"
+import { RATE_LIMITS_KEY } from "./rate-limits.ts"
+import { originMetadataOf, REPLACING_LOG_PREFIX } from "./seed.ts"
+import { type LogSettings, logStreamConfig } from "./settings.ts"
+
+/** The log of a partition that a split adds. */
+interface ChildLog {
+  readonly parent: Partition
+  readonly child: Partition
+  /** The position of its first entry. */
+  readonly firstSeq: number
+  /** A roster that the parent has had before the split. */
+  readonly roster: Roster
+}
+
+const INHERITED_KEYS: ReadonlySet<string> = new Set([
+  INITIAL_REPLICAS_METADATA_KEY,
+  RATE_LIMITS_KEY,
+  META.tags,
+  META.checkpoints,
+  META.checkpointBytes,
+])
+
+/**
+ * Creates a child's log like its parent's, unless it exists, and raises the roster in its metadata. Returns whether the
+ * log has had an entry. Rejects with LogUnavailable or GroupMismatch.
+ */
+export async function createChildLog(
+  connection: Connection,
+  descriptor: GroupDescriptor,
+  { parent, child, firstSeq, roster }: ChildLog,
+): Promise<boolean> {
+  const {
+    group,
+    logIds: [firstLogId = ""],
+    authority,
+  } = descriptor
+  const { config } = await readExisting(connection, group, parent)
+  // Replicas may have files of such a partition from before the restore.
+  const isRestored = firstLogId.startsWith(REPLACING_LOG_PREFIX)
+  const logId = (isRestored ? REPLACING_LOG_PREFIX : "") + randomUUID()
+  const copies = config.num_replicas as LogSettings["copies"] // the parent's log was checked at its creation
+  const settings = { copies, maxBytes: config.max_bytes, maxEntryBytes: config.max_msg_size }
+  const metadata = {
+    ...Object.fromEntries(Object.entries(config.metadata ?? {}).filter(([key]) => INHERITED_KEYS.has(key))),
+    ...logIdentityMetadata({ logId, ...(authority !== undefined && { authority }) }),
+    ...originMetadataOf(isRestored ? { source: "split" } : undefined),
+    [META.semantics]: String(SEMANTICS_VERSION),
+    [META.splitOf]: firstLogId,
+  }
+  if ((await readStreamInfo(connection, streamName(group, child))) === undefined)
+    await addStream(connection, { ...logStreamConfig(group, child, settings, metadata), first_seq: firstSeq })
+  const found = await readExisting(connection, group, child)
+  if (!isChildLogOf(descriptor, found))
+    throw new GroupMismatch(
+      group,
+      `a stream ${found.config.name} that has the log id`,
+      parseLogIdentity(found.config.metadata).logId,
+      "a new one",
+      "that stream is left from before the group was restored or created again. Delete it, and repeat the split",
+    )
+  if (rosterFromMetadata(found.config.metadata).epoch < roster.epoch)
+    await writeRosterToStreamMetadata(connection, { group, partition: child }, { roster, since: undefined })
+  return found.state.last_seq >= firstSeq
+}
+
+/** Raises the number of partitions that callers and replicas read. Rejects with LogUnavailable. */
+export function recordPartitions(
+  connection: Connection,
+  group: GroupName,
+  partitions: number,
+): Promise<void> {
+  return updateStream(connection, streamName(group, Partition(0)), ({ metadata = {} }) => {
+    const before = metadata[META.partitions] ?? ""
+    if (Number(before) >= partitions) return {}
+    return {
+      metadata: { [META.firstPartitions]: before, ...metadata, [META.partitions]: String(partitions) },
+    }
+  })
+}
+
+async function readExisting(
+  connection: Connection,
+  group: GroupName,
+  partition: Partition,
+): Promise<StreamInfo> {
+  const info = await readStreamInfo(connection, streamName(group, partition))
+  if (info !== undefined) return info
+  throw new LogUnavailable(connection.nats.getServer(), `the log of ${group}/${partition} is missing`)
+}

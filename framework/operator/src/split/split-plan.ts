@@ -1,0 +1,208 @@
+import { GroupName, PARTITIONS_MAX } from "@lockstep/core"
+import { checkSigningKey, type Connection, describeGroup, type GroupDescriptor } from "@lockstep/nats"
+import {
+  agreeOnItems,
+  ask,
+  type PartitionReport,
+  replicaSupports,
+  type ReplicaReport,
+  STATUS,
+} from "@lockstep/runtime"
+import { agreedSplitsIn, quorumIn } from "./split-state.ts"
+
+/**
+ * A group cannot get the wanted number of partitions now.
+ *
+ * Effect: Nothing was changed.
+ *
+ * Remedy: Fix the problem that the message names, or accept the risk that it names.
+ */
+export class SplitRefused extends Error {
+  readonly _tag = "SplitRefused"
+  override readonly name = "SplitRefused"
+  /** Whether the number is impossible, a group or a replica is not fit, or a risk needs an `accept` option. */
+  readonly reason: "count" | "unfit" | "old-callers" | "pause"
+  /** The problem alone, without the effect and the remedy. */
+  readonly problem: string
+  /** What to do about it. */
+  readonly remedy: string
+
+  constructor(
+    group: string,
+    { reason, problem, remedy }: Pick<SplitRefused, "reason" | "problem" | "remedy">,
+  ) {
+    const option = { count: "", unfit: "", "old-callers": "acceptOldCallers", pause: "acceptPause" }[reason]
+    super(
+      `Group ${group} cannot split: ${problem}. Nothing was changed. To go on, ${remedy}${option && `, or set \`${option}\``}.`,
+    )
+    this.reason = reason
+    this.problem = problem
+    this.remedy = remedy
+  }
+}
+
+/** The risks of a split that an operator can accept. */
+export interface SplitRisks {
+  /**
+   * Split although callers of Lockstep 0.1.0 or earlier have called in the last five minutes. Their calls to moved actors
+   * fail until they restart, and their subscriptions and listings until they are upgraded. Default: false.
+   */
+  readonly acceptOldCallers?: boolean
+  /** Split although calls to the moved actors may wait for more than five seconds. Default: false. */
+  readonly acceptPause?: boolean
+}
+
+export interface SplitPlan {
+  readonly group: GroupDescriptor
+  /** The present number of partitions. It exceeds that of `group` if an attempt has been decided, but not settled. */
+  readonly from: number
+  readonly to: number
+  /** Whether an earlier attempt must be completed or cancelled. */
+  readonly isUnsettled: boolean
+  /** The estimated wait of a call to a moved actor. 0 if no new attempt is needed. */
+  readonly pauseMs: number
+  readonly actors: number
+}
+
+type Reports = ReadonlyMap<string, ReplicaReport>
+
+const PAUSE_MS_MAX = 5000
+/** The costs of one replica, from `npm run bench -- split`. */
+const PAUSE_COSTS = { baseMs: 500, childMs: 60, outboxRowMs: 0.02 }
+const REPORT_TIMEOUT_MS = 5000
+
+/** Checks that a group can get this many partitions. Changes nothing. Rejects with SplitRefused. */
+export async function planSplit(
+  connection: Connection,
+  name: GroupName,
+  { partitions: to, ...accepted }: SplitRisks & { readonly partitions: number },
+): Promise<SplitPlan> {
+  const group = await describeGroup(connection, name)
+  checkSigningKey(connection.key, group, "operator")
+  checkCount(group, group.partitions, to)
+  const reports = await askForReports(connection, group)
+  const splits = agreedSplitsIn(reports.values())
+  const from = Math.max(group.partitions, ...splits.map(({ partitions }) => partitions))
+  const linked = await Promise.all(linkedGroupsIn(reports).map((one) => describeGroup(connection, one)))
+  const others = await Promise.all(
+    linked.map(async (one) => [one, await askForReports(connection, one)] as const),
+  )
+  const isUnsettled =
+    from > group.partitions ||
+    [...splits, ...others.flatMap(([, ownReports]) => agreedSplitsIn(ownReports.values()))].some(
+      (one) => one.unsettled?.group === name,
+    )
+  const actors = Math.max(0, ...[...reports.values()].map((one) => sumOver(one, (own) => own.actors)))
+  const plan = { group, from, to, isUnsettled, actors, pauseMs: 0 }
+  checkCount(group, from, to)
+  if (to === from) return plan
+  const refuse = (found: ConstructorParameters<typeof SplitRefused>[1]): never => {
+    throw new SplitRefused(name, found)
+  }
+  for (const [one, ownReports] of [[group, reports] as const, ...others]) {
+    const [found] = obstaclesOf(one, ownReports, name)
+    if (found !== undefined) refuse({ reason: "unfit", ...found })
+  }
+  const oldCallers = agreedNamesIn(reports, (report) => report.oldCallers ?? [])
+  if (oldCallers.length > 0 && accepted.acceptOldCallers !== true)
+    refuse({
+      reason: "old-callers",
+      problem: `these callers run Lockstep 0.1.0 or earlier, and cannot follow a split: ${oldCallers.join(", ")}`,
+      remedy: "upgrade them, and wait five minutes",
+    })
+  const pauseMs = Math.max(...Array.from(reports.values(), (report) => pauseMsOf(report, to / from)))
+  if (pauseMs > PAUSE_MS_MAX && accepted.acceptPause !== true)
+    refuse({
+      reason: "pause",
+      problem: `calls to the moved actors would wait about ${Math.round(pauseMs / 1000)} s, while the new partitions start and load their timers, runs and events`,
+      remedy: "split in smaller steps or when fewer timers are set",
+    })
+  return { ...plan, pauseMs }
+}
+
+function checkCount({ group }: GroupDescriptor, from: number, to: number): void {
+  if (Number.isSafeInteger(to) && to >= from && to <= PARTITIONS_MAX && to % from === 0) return
+  const examples = [1, 2, 3].map((factor) => factor * from).filter((count) => count <= PARTITIONS_MAX)
+  throw new SplitRefused(group, {
+    reason: "count",
+    problem: `it has ${from} ${from === 1 ? "partition" : "partitions"}, and the number can only be multiplied, up to ${PARTITIONS_MAX}, but ${JSON.stringify(to)} was requested`,
+    remedy: `choose a number such as ${examples.join(" or ")}`,
+  })
+}
+
+/** Yields the reasons that a group cannot take part in a split of the group `splitting`. */
+function* obstaclesOf(
+  { group, rosters }: GroupDescriptor,
+  reports: Reports,
+  splitting: GroupName,
+): Generator<Pick<SplitRefused, "problem" | "remedy">> {
+  const of = group === splitting ? "" : ` of the linked group ${group}`
+  for (const report of group === splitting ? reports.values() : [])
+    if (report.splitObstacle !== undefined)
+      yield {
+        problem: `replica ${report.replica} ${report.splitObstacle.problem}`,
+        remedy: report.splitObstacle.remedy,
+      }
+  for (const name of membersOf({ rosters })) {
+    const report = reports.get(name)
+    if (report === undefined)
+      yield {
+        problem: `replica ${name}${of} does not respond`,
+        remedy: "start it, or first remove it from the group",
+      }
+    else if (!replicaSupports(report, "Splits"))
+      yield { problem: `replica ${name}${of} runs an earlier version of Lockstep`, remedy: "upgrade it" }
+    else if (!report.live || report.partitions.some(({ build }) => build?.executes === false))
+      yield {
+        problem: `replica ${name}${of} ${report.live ? "does not run the active build" : "has halted"}`,
+        remedy: "see lockstep status, and let all replicas run the same code",
+      }
+  }
+  const all = [...reports.values()].flatMap(({ partitions }) => partitions)
+  if (all.some(({ messaging }) => messaging?.settings.isPaused || messaging?.settings.leases !== undefined))
+    yield {
+      problem: `the channels of group ${group} are paused`,
+      remedy: "resume them, or wait for the backup to end",
+    }
+  const other = all.find(({ split }) => (split?.unsettled?.group ?? splitting) !== splitting)?.split
+    ?.unsettled
+  if (other !== undefined)
+    yield { problem: `a split of group ${other.group} is not settled`, remedy: "repeat that split first" }
+}
+
+function pauseMsOf(report: ReplicaReport, factor: number): number {
+  const { baseMs, childMs, outboxRowMs } = PAUSE_COSTS
+  return (
+    baseMs + sumOver(report, ({ split }) => (factor - 1) * childMs + (split?.outboxRows ?? 0) * outboxRowMs)
+  )
+}
+
+function sumOver({ partitions }: ReplicaReport, valueOf: (partition: PartitionReport) => number): number {
+  return partitions.reduce((sum, one) => sum + valueOf(one), 0)
+}
+
+function linkedGroupsIn(reports: Reports): ReadonlyArray<GroupName> {
+  return agreedNamesIn(reports, ({ partitions }) =>
+    partitions.flatMap(({ messaging }) => messaging?.settings.links.map(({ group }) => group) ?? []),
+  ).map((name) => GroupName(name))
+}
+
+function agreedNamesIn(
+  reports: Reports,
+  itemsOf: (report: ReplicaReport) => ReadonlyArray<string>,
+): ReadonlyArray<string> {
+  const agreed = agreeOnItems(reports, quorumIn(reports.values()), { itemsOf, keyOf: (name) => name })
+  return agreed.map(({ first }) => first).toSorted()
+}
+
+function membersOf({ rosters }: Pick<GroupDescriptor, "rosters">): ReadonlyArray<string> {
+  return [...new Set(rosters.flatMap(({ voters, standbys }) => voters.concat(standbys)))]
+}
+
+function askForReports(connection: Connection, group: GroupDescriptor): Promise<Reports> {
+  return ask(STATUS, { connection, group: group.group }, undefined, {
+    replicas: membersOf(group),
+    timeoutMs: REPORT_TIMEOUT_MS,
+    validate: (report) => (Array.isArray(report.partitions) && report.mode.kind !== "" ? report : undefined),
+  })
+}
