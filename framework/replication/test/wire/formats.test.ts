@@ -196,6 +196,10 @@ describe("primary-backup", () => {
       { position: 1, term: 2, ...batch, traces: [], rows: [], deltas: [rowOf("A", "x")] },
       "550102016303ac0204050002da7a0001010141017802da7a",
     ],
+    [
+      pbRecord.internalRecord({ position: 1, term: 2, rows: [], split: Buffer.of(0xda, 0x7a) }),
+      "560102046e6f6e650000000000000002da7a",
+    ],
   ])
 
   const [primary, backup] = [
@@ -257,10 +261,13 @@ describe("primary-backup", () => {
     ],
   ])
 
-  it("marks the header of a checkpoint with outbox rows by its first byte alone", () => {
-    const header = pbSnapshot.encodeSnapshot({ ...snapshot, hasOutbox: true }, electing)
-    expect(header).toEqual(Buffer.concat([Buffer.of(0x54), encodeHeader(electing).subarray(1)]))
-    expect(pbSnapshot.decodeSnapshot(header)).toStrictEqual({ ...snapshot, hasOutbox: true })
+  it.for([
+    [{ hasOutbox: true }, 0x54],
+    [{ hasSplit: true }, 0x55],
+  ] as const)("marks the header of a checkpoint with %j by its first byte alone", ([contents, first]) => {
+    const header = pbSnapshot.encodeSnapshot({ ...snapshot, ...contents }, electing)
+    expect(header).toEqual(Buffer.concat([Buffer.of(first), encodeHeader(electing).subarray(1)]))
+    expect(pbSnapshot.decodeSnapshot(header)).toStrictEqual({ ...snapshot, ...contents })
   })
 
   it("reads a checkpoint header without the trailing lease duration", () => {

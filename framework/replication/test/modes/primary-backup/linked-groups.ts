@@ -1,6 +1,7 @@
 import { type ActorClass, type ActorDefinition, defineActor, defineActors, Executor } from "@lockstep/actor"
-import { GroupName, OPERATOR_SOURCE, type ReplicaId } from "@lockstep/core"
+import { GroupName, OPERATOR_SOURCE, Partition, type ReplicaId } from "@lockstep/core"
 import {
+  type ClientLimits,
   DEFAULT_MESSAGING_LIMITS,
   encodeMessagingEntry,
   type MessagingLimits,
@@ -23,6 +24,9 @@ export interface LinkedGroupsOptions {
   readonly near?: ActorClass
   /** Whether replicas take the handlers for `async` methods. */
   readonly isAsync?: boolean
+  /** The partition of `near`. Any but 0 is the child of a split. */
+  readonly partition?: Partition
+  readonly limits?: Partial<ClientLimits>
 }
 
 export type Group = ReturnType<typeof groupOf>
@@ -41,10 +45,10 @@ export class LinkedGroups {
 
   constructor(options: LinkedGroupsOptions = {}) {
     this.near = groupOf(this, options.near ?? Agent, options)
-    this.far = groupOf(this, Far, options)
+    this.far = groupOf(this, Far, { ...options, partition: Partition(0) })
     this.advance(200)
     for (const [own, other] of [[this.near, this.far] as const, [this.far, this.near] as const])
-      if (own.replica(own.leader).status.messaging !== undefined)
+      if (own.primary !== undefined && own.replica(own.leader).status.messaging !== undefined)
         own.change({ _tag: "Link", links: [{ group: other.name, partitions: 1, quorum: 1, classes: [] }] })
   }
 
@@ -83,7 +87,7 @@ function groupOf(world: LinkedGroups, actorClass: ActorClass, options: LinkedGro
     readonly slow = new Set<string>()
 
     override get membership() {
-      return { ...super.membership, group: name }
+      return { ...super.membership, group: name, partition: options.partition ?? Partition(0) }
     }
 
     override carryOut(node: Node, output: ReplicaOutput): void {
@@ -168,7 +172,11 @@ function groupOf(world: LinkedGroups, actorClass: ActorClass, options: LinkedGro
     }
   }
   const definitions = options.isAsync === true ? asynchronous(actorClass) : defineActors([actorClass])
-  const group = new LinkedCluster(options.mode ?? SYNCHRONOUS, { definitions, checkpointEveryBatches: 7 })
+  const group = new LinkedCluster(options.mode ?? SYNCHRONOUS, {
+    definitions,
+    checkpointEveryBatches: 7,
+    limits: options.limits ?? {},
+  })
   group.nowMs = 10_000_000
   return group
 }
