@@ -1,5 +1,5 @@
 import { DELETED_ROW, type ExecutionRequest, OUTBOX_CLASS, parseActorRowId } from "@lockstep/actor"
-import { asBuffer, partitionOf } from "@lockstep/core"
+import { asBuffer, type Partitioning, partitionOf } from "@lockstep/core"
 import type { OutboxSettings } from "../../outbox/settings.ts"
 import type { SplitCommand } from "../../split/entry.ts"
 import type { SplitState } from "../../split/state.ts"
@@ -40,7 +40,7 @@ export interface SplitsHost {
 /** A `Split` command that waits for the executions on the actors that will leave. */
 interface PendingDivision {
   readonly attempt: number
-  readonly partitions: number
+  readonly partitioning: Partitioning
   readonly untilMs: number
   /** The tokens of those executions, by kind. */
   readonly awaited: Record<"sync" | "async", Set<number>>
@@ -158,7 +158,8 @@ export class PrimarySplits {
     if (this.#division !== undefined || phase._tag !== "Held" || !this.#tracker.isDrained) return
     if (phase.attempt.group !== options.group || phase.attempt.number !== attempt) return
     const awaited = { sync: new Set<number>(), async: new Set<number>() }
-    this.#division = { attempt, partitions: phase.attempt.to, untilMs: nowMs + DIVISION_WAIT_MS_MAX, awaited }
+    const partitioning = { partitions: phase.attempt.to, tags: phase.attempt.tags }
+    this.#division = { attempt, partitioning, untilMs: nowMs + DIVISION_WAIT_MS_MAX, awaited }
     for (const { execution, isAsync } of this.#running.values()) this.#await(execution, { isAsync })
   }
 
@@ -168,8 +169,7 @@ export class PrimarySplits {
 
   #touchesLeavingActor({ actors }: Pick<Work, "actors">): boolean {
     if (this.#division === undefined) return false
-    const { partition, tags } = this.#state.options
-    const partitioning = { partitions: this.#division.partitions, tags }
+    const [{ partition }, { partitioning }] = [this.#state.options, this.#division]
     return actors.some((actor) => partitionOf(actor, partitioning) !== partition)
   }
 

@@ -70,7 +70,7 @@ function held(
 }
 
 function holdOf({ name: group }: Group): SplitCommand {
-  return { _tag: "Hold", attempt: { group, number: 1, from: 1, to: 2, linked: [] } }
+  return { _tag: "Hold", attempt: { group, number: 1, from: 1, to: 2, tags: false, linked: [] } }
 }
 
 function send(group: Group, command: SplitCommand): void {
@@ -196,7 +196,7 @@ describe("a division", () => {
     near.call("add", LEAVES)
     send(near, SPLIT)
     const waiting = near.call("add", ALSO_LEAVES)
-    send(near, { _tag: "Release", group: near.name, attempt: 1, partitions: 1 })
+    send(near, { _tag: "Release", group: near.name, attempt: 1, partitions: 1, tags: false })
     expect(value(waiting)).toBe(1)
   })
 
@@ -375,7 +375,7 @@ describe("a child", () => {
 /** Derives partition 1 from the primary's checkpoint, and starts it on all replicas of new linked groups. */
 function childOf(parent: Group, options: LinkedGroupsOptions = {}) {
   const { checkpoints } = parent.node(parent.leader).disk
-  const division = new Division({ parent: Partition(0), from: 1, to: 2 })
+  const division = new Division({ parent: Partition(0), from: 1, to: 2, tags: false })
   division.scan(checkpoints, checkpoints.newest?.seq ?? 0, Infinity)
   const [share] = division.handover === undefined ? [] : division.finish(division.handover)
   if (share === undefined) throw new Error("the parent has no checkpoint of its split")
