@@ -86,7 +86,7 @@ it("two linked groups split under load, and keep their calls, messages, timers a
   const load = { rounds: 0, isOver: false }
   const loading = (async () => {
     for (; !load.isOver; await sleep(50)) {
-      const serials = await Promise.all(shops.map((shop, i) => shop.pay(KEYS[(i + 1) % KEYS.length])))
+      const serials = await Promise.all(shops.map((shop, i) => shop.pay(KEYS.at(i - 1)!)))
       expect(new Set(serials)).toEqual(new Set([++load.rounds]))
     }
   })()

@@ -30,7 +30,6 @@ describe("a state-machine group", { timeout: 480_000 }, () => {
     const log = { ...manifest.log, maxBytes: "128MiB" }
     const renamed = log.servers.map((one) => ({ ...one, name: one.name.replace("2", "3") }))
     for (const [change, why] of [
-      [{ partitions: 2 }, "partitions of an existing group cannot be changed"],
       [{ log: { ...log, maxBytes: "32MiB" } }, "this setting cannot be lowered"],
       [{ log: { ...log, servers: renamed } }, "cannot be removed without n3"],
       [

@@ -146,6 +146,7 @@ export {
   type PlaceGroupOptions,
   splitGroup,
   type SplitGroupOptions,
+  SplitPending,
   SplitRefused,
   type SplitRisks,
   SplitUnfinished,

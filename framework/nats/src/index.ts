@@ -52,7 +52,7 @@ export {
   logSemanticsOf,
   isChildLogOf,
 } from "./group/group.ts"
-export { createChildLog, recordPartitions } from "./group/split.ts"
+export { createChildLog, readPartitionCount, recordPartitions } from "./group/split.ts"
 export {
   appendRosterChange,
   type LogRef,

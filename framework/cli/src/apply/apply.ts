@@ -1,5 +1,7 @@
+import { invariant } from "@lockstep/core"
+import type { SplitRisks } from "@lockstep/operator"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
-import { describeReplicasWithoutTags } from "@lockstep/operator/readers"
+import { describeReplicasWithoutTags, type GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { checkNames } from "../deployment/replica-selection.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { Deployment } from "../deployment/deployment.ts"
@@ -15,6 +17,16 @@ import { describeUnreadyReplicas } from "../deployment/readiness.ts"
 import { planServerRemovals, waitForServers } from "./servers.ts"
 import type { ApplyStep } from "./step.ts"
 import { checkNoUpgrade, planVoterChanges } from "./voters.ts"
+import { planSplitting } from "./split.ts"
+
+interface ApplyOptions extends SplitRisks {
+  readonly manifest: string
+  readonly timeoutMs: number
+  readonly dryRun: boolean
+  readonly startEmpty: ReadonlyArray<string>
+  readonly forceUnlink: boolean
+  readonly acceptLoss: boolean
+}
 
 const RETRY_ADVICE = "check lockstep status, then run the same command again"
 
@@ -22,14 +34,7 @@ const RETRY_ADVICE = "check lockstep status, then run the same command again"
  * Runs `lockstep apply`. All checks run before the first change. No state is kept between runs: each run
  * compares the manifest with the live groups.
  */
-export async function applyManifest(options: {
-  readonly manifest: string
-  readonly timeoutMs: number
-  readonly dryRun: boolean
-  readonly startEmpty: ReadonlyArray<string>
-  readonly forceUnlink: boolean
-  readonly acceptLoss: boolean
-}): Promise<void> {
+export async function applyManifest(options: ApplyOptions): Promise<void> {
   const project = await Deployment.readProject(options.manifest)
   await using groups = await Deployment.openAll(project, options.timeoutMs)
   checkNames(
@@ -40,23 +45,23 @@ export async function applyManifest(options: {
   await warnOfUnlistedGroups(project.manifest, groups)
   const qualify = ({ manifest }: Deployment, text: string): string =>
     groups.length === 1 || text.includes(`group ${manifest.group}:`) ? text : `${manifest.group}: ${text}`
-  const plans = groups.map(async (group) =>
-    [...(await plan(group, options)), ...(await planMessaging(group, groups, options))].map(
-      ({ text, run, isLast = false }) => ({
-        text: qualify(group, text),
-        run,
-        isLast,
-      }),
-    ),
+  const creations = await Promise.all(groups.map((group) => planGroupCreation(group, options.startEmpty)))
+  const surveys = await Promise.all(
+    groups.flatMap((group, index) => (creations[index] ? [] : group.survey())),
   )
+  const plans = groups.map(async (group, index) => {
+    const creation = creations[index]
+    const own = creation ? [creation, ...(await planRateLimits(group))] : await plan(group, surveys, options)
+    return [...own, ...(await planMessaging(group, groups, options))].map((step) =>
+      Object.assign({}, step, { text: qualify(group, step.text) }),
+    )
+  })
   const [first] = groups // all groups share the servers
   const [ofServers, ...ofGroups] = await Promise.all([
     first ? planServerRemovals(first, () => planLogMoves(groups)) : [],
     ...plans,
   ])
-  const steps = [...ofServers, ...ofGroups.flat()].toSorted(
-    (a, b) => Number(a.isLast ?? false) - Number(b.isLast ?? false),
-  )
+  const steps = [...ofServers, ...ofGroups.flat()].toSorted((a, b) => rankOf(a) - rankOf(b))
   if (options.dryRun) {
     if (ofServers.length === 0) steps.push(...(await planLogMoves(groups)))
     if (steps.length === 0) steps.push(...(await planLeaderChanges(groups)))
@@ -117,21 +122,23 @@ async function waitUntilReady(deployment: Deployment): Promise<void> {
     )
 }
 
+function rankOf({ isFirst = false, isLast = false }: ApplyStep): number {
+  return Number(isLast) - Number(isFirst)
+}
+
+/** Plans the changes of an existing group. `surveys` are those of all existing groups. */
 async function plan(
   deployment: Deployment,
-  options: {
-    readonly startEmpty: ReadonlyArray<string>
-    readonly dryRun: boolean
-    readonly acceptLoss: boolean
-  },
+  surveys: ReadonlyArray<GroupStatusSnapshot>,
+  options: ApplyOptions,
 ): Promise<ReadonlyArray<ApplyStep>> {
-  const first = await planGroupCreation(deployment, options.startEmpty)
-  if (first !== undefined) return [first, ...(await planRateLimits(deployment))]
-  const survey = await deployment.survey()
+  const survey = surveys.find(({ group }) => group === deployment.manifest.group)
+  invariant(survey !== undefined, "every existing group has been surveyed")
   checkNoUpgrade(deployment, survey)
   return [
     ...planLogGrowth(deployment, survey),
     ...planUncleanElections(deployment, survey, options),
+    ...(await planSplitting(deployment, surveys, options)),
     ...(await planRateLimits(deployment, survey)),
     ...((await planPlacement(deployment, survey, options)) ?? (await planVoterChanges(deployment, survey))),
   ]

@@ -24,6 +24,14 @@ export const applyCommand = Command.make(
       ),
       Flag.withDefault(false),
     ),
+    acceptOldCallers: Flag.Boolean("accept-old-callers").pipe(
+      Flag.withDescription("Split a group although callers of earlier versions of Lockstep cannot follow"),
+      Flag.withDefault(false),
+    ),
+    acceptPause: Flag.Boolean("accept-pause").pipe(
+      Flag.withDescription("Split a group although calls may wait for more than five seconds"),
+      Flag.withDefault(false),
+    ),
   },
   toCommandHandler(async ({ timeout, ...flags }) => {
     const { applyManifest } = await import("./apply.ts")
@@ -31,6 +39,6 @@ export const applyCommand = Command.make(
   }),
 ).pipe(
   Command.withDescription(
-    "Create the replica group, or update its log settings, servers, voting replicas and links to match the manifest.",
+    "Create the replica group, or update its partitions, log settings, servers, voting replicas and links to match the manifest.",
   ),
 )

@@ -81,21 +81,15 @@ export async function finishGroup(deployment: Deployment): Promise<void> {
 
 /**
  * Plans the step that raises the logs' `copies` and `maxBytes` settings to the manifest's values. Returns an
- * empty list if the settings already match. Throws a `Failure` if the manifest lowers either setting or
- * changes the number of partitions. Also plans turning tags on, where that is possible.
+ * empty list if the settings already match. Throws a `Failure` if the manifest lowers either setting.
+ * Also plans turning tags on, where that is possible.
  */
 export function planLogGrowth(
   { connection, manifest, classes }: Deployment,
   { logs, tags = false }: GroupStatusSnapshot,
 ): ReadonlyArray<ApplyStep> {
-  const { group, partitions, log, placeOf } = manifest
-  if (logs.length !== partitions)
-    throw new Failure(
-      "refused",
-      `${placeOf("partitions")}: the number of partitions of an existing group cannot be changed. Nothing was changed.`,
-      `set partitions: ${logs.length} in the manifest, or create a separate group under a new name`,
-    )
-  const obstacle = tagsObstacleOf({ partitions, tags }, manifest)
+  const { group, log, placeOf } = manifest
+  const obstacle = tagsObstacleOf({ partitions: logs.length, tags }, manifest)
   if (obstacle !== undefined)
     throw new Failure(
       "refused",
@@ -114,8 +108,9 @@ export function planLogGrowth(
     return least < log[name] ? `${name} from ${least} to ${log[name]}` : []
   })
   const run = async (): Promise<void> => {
-    const { replicas, authority } = await describeGroup(connection, GroupName(group))
-    await createLogs(connection, { manifest, classes }, { replicas, signed: authority !== undefined })
+    const { replicas, authority, partitions } = await describeGroup(connection, GroupName(group))
+    const existing = { manifest: { ...manifest, partitions }, classes }
+    await createLogs(connection, existing, { replicas, signed: authority !== undefined })
   }
   return [
     ...(growths.length === 0 ? [] : [{ text: `grow the log: ${growths.join(", ")}`, run }]),

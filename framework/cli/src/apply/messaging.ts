@@ -192,6 +192,7 @@ async function changeLinks(
   const links = wanted.map((link, index) => ({
     ...link,
     quorum: running[index + 1]?.link.quorum ?? link.quorum,
+    partitions: running[index + 1]?.link.partitions ?? link.partitions,
   }))
   await checkReadsLinks(connection, { group: manifest.group, deadlineMs: timeoutMs }, links)
   const dropped = new Set(removed)

@@ -39,13 +39,13 @@ export async function planPlacement(
     checkUnplaced(deployment, survey)
     return undefined
   }
-  const plan = await planMoves(connection, GroupName(manifest.group), pool)
-  const { group, moves } = plan
+  const [name, { partitions }] = [GroupName(manifest.group), manifest]
+  const { group, moves } = await planMoves(connection, name, { ...pool, partitions })
   if (moves.length === 0 && group.placement?.voters === pool.voters) {
     const isUneven = planHandOvers(survey.replicas, group.rosters).length > 0
     return isUneven ? [{ text: "spread the primaries", run: () => evenOutPrimaries(deployment) }] : []
   }
-  const count = `${moves.length} of ${formatCountOf(group.partitions, "partition")}`
+  const count = `${moves.length} of ${formatCountOf(partitions, "partition")}`
   if (moves.length > 0)
     printStderr([`Group ${group.group} must move ${count}:`, ...moves.map(describeMove)].join("\n  "))
   if (!dryRun) await checkReplicas(deployment, new Set(moves.flatMap(({ joining }) => joining)))
@@ -53,10 +53,14 @@ export async function planPlacement(
   return [
     {
       text: `place each partition on ${pool.voters} of ${formatCountOf(pool.replicas.length, "replica")}: move ${count}`,
-      run() {
+      async run() {
         if (moves.length > 0)
           onProgress("If this command is interrupted, run it again before you stop a replica.")
-        return carryOutPlacement(connection, plan, { deadlineMs, onProgress })
+        // An earlier step may have split the group.
+        await carryOutPlacement(connection, await planMoves(connection, name, pool), {
+          deadlineMs,
+          onProgress,
+        })
       },
     },
   ]

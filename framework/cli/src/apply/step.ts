@@ -2,6 +2,8 @@
 export interface ApplyStep {
   /** Description in the imperative, such as "grow the log". */
   readonly text: string
+  /** If true, the step runs before the other steps of all groups. */
+  readonly isFirst?: boolean
   /** If true, the step runs after the other steps of all groups. Replicas start only once their groups exist. */
   readonly isLast?: boolean
   readonly run: () => Promise<void>

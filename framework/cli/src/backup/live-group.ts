@@ -14,10 +14,11 @@ import {
 import { requestReplicaReports } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import type { ReplicationMode } from "@lockstep/replication"
-import { ask, type Offer, OFFER, SnapshotFailed, until } from "@lockstep/runtime"
+import { ask, type Offer, OFFER, SnapshotFailed, until, type SnapshotRecord } from "@lockstep/runtime"
 import { printStderr } from "../subcommand.ts"
 import type { ArchiveRecord } from "./archive.ts"
 import { commonDescriptionOf, withoutFlagsOf } from "../deployment/replica-selection.ts"
+import { checkUndivided } from "./split-check.ts"
 
 /** A running group, as an operator reads it. */
 export interface GroupAccess {
@@ -58,10 +59,19 @@ export async function* readLiveGroup(
     authority,
     checkpointEveryBatches,
   }
-  for (const [index, roster] of descriptor.rosters.entries()) {
-    const access = { connection, log: { group, partition: Partition(index) }, mode }
-    yield* downloadSnapshot(access, await live.checkpoint(access, roster))
+  async function* snapshots(): AsyncGenerator<SnapshotRecord> {
+    for (const [index, roster] of descriptor.rosters.entries()) {
+      const access = { connection, log: { group, partition: Partition(index) }, mode }
+      yield* downloadSnapshot(access, await live.checkpoint(access, roster))
+    }
   }
+  const failure = (): Failure =>
+    new Failure(
+      "refused",
+      `group ${group} is being split. Nothing was written.`,
+      "let lockstep apply finish the split, then run the same command again",
+    )
+  yield* checkUndivided(snapshots(), { partitions, failure })
 }
 
 class LiveGroup {

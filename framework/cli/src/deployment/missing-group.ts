@@ -33,6 +33,12 @@ export function recordedGroupsOf(manifest: Manifest): ReadonlyArray<string> {
   return [...readRecord(manifest).keys()]
 }
 
+/** Returns the group's number of partitions when a command on this machine last found it. */
+export function recordedPartitionsOf(manifest: Manifest): number | undefined {
+  const { logIds }: { readonly logIds?: unknown } = readRecord(manifest).get(manifest.group) ?? {}
+  return Array.isArray(logIds) ? logIds.length : undefined
+}
+
 /** Whether this machine can keep the record. In a container, the keys are on a read-only volume. */
 export function canRecordGroups({ folder, keys }: Manifest): boolean {
   try {

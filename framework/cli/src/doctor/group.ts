@@ -1,7 +1,7 @@
-import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { type GroupStatusSnapshot, unsettledSplitOf } from "@lockstep/operator/readers"
 import { partitionReportIn } from "@lockstep/runtime"
 import { isCrowded, type Manifest } from "../manifest/manifest.ts"
-import type { DoctorFinding } from "./finding.ts"
+import type { DoctorFinding, DoctorObservation } from "./finding.ts"
 import { FULL_DISK_REMEDY, type ServerReport } from "./servers.ts"
 
 const SKEW_MS_MAX = 1000
@@ -42,6 +42,22 @@ export function* checkLogCopies(
           'make the server download the log again from the other servers (docs/operating/replica.md, "A copy of the log that lacks entries")',
       }
   }
+}
+
+/** A restart is safe during a split, but a split that holds messages needs an operator now. */
+export function* checkPartitions(
+  { partitions }: Manifest,
+  survey: GroupStatusSnapshot,
+): Generator<DoctorObservation> {
+  const [split, { length }] = [unsettledSplitOf(survey), survey.rosters]
+  if (split !== undefined)
+    yield { found: split.found, remedy: split.remedy, ...(!split.isBlocking && { isWarning: true }) }
+  else if (partitions !== length)
+    yield {
+      found: `the manifest has partitions: ${partitions}, but the group has ${length}`,
+      remedy: partitions % length === 0 ? "run lockstep apply" : `set partitions: ${length}, or a multiple`,
+      isWarning: true,
+    }
 }
 
 export function* checkClockSkew(

@@ -13,7 +13,7 @@ import {
   type DoctorObservation,
   toDoctorCheckResult,
 } from "./finding.ts"
-import { checkClockSkew, checkLogCopies, checkShutdownTimeouts } from "./group.ts"
+import { checkClockSkew, checkLogCopies, checkShutdownTimeouts, checkPartitions } from "./group.ts"
 import { checkAcceptedKeys } from "./keys.ts"
 import {
   checkBacklog,
@@ -48,6 +48,7 @@ export async function runDoctorChecks(
   const partitions = groups.reduce((sum, group) => sum + group.manifest.partitions, 0)
   const noServers = servers.length > 0 ? [] : [{ unexamined: missingReportsReasonOf(manifest, seen) }]
   const noReplicas = replicas.length > 0 ? [] : [{ unexamined: "no replica was reached" }]
+  const splits = [...checkEachGroup(seen, checkPartitions)].filter((one) => "found" in one)
   const checks: Record<string, Iterable<DoctorObservation>> = {
     zones: gaps,
     "key modes": checkKeyPermissions(manifest, out),
@@ -74,6 +75,7 @@ export async function runDoctorChecks(
     ],
     truncation: [...seen.truncation, ...checkEachGroup(seen, () => [])],
     ...(removedClasses.length > 0 && { "removed classes": removedClasses }),
+    ...(splits.length > 0 && { partitions: splits }),
     ...(hasPlacement && { placement: checkEachGroup(seen, checkPlacement) }),
     ...(load.length > 0 && { load }),
     ...messagingChecksOf(seen),

@@ -20,10 +20,10 @@ export async function describeChannelRisks(
     ...(archived ?? []),
     ...targets.map(({ name }) => name),
   ])
-  return messaging.flatMap(({ name, group: { manifest } }) => {
+  return messaging.flatMap(({ name, saved, group: { manifest } }) => {
     const linked = linkedGroupsOf(manifest, name).filter((other) => known.has(other))
     if (archived === undefined)
-      return linked.length > 0 || manifest.partitions > 1
+      return linked.length > 0 || saved.partitions > 1
         ? `Warning: if group ${name} loses calls, its channels may stall. ${ADVICE}`
         : []
     const others = linked.filter((other) => !targets.some((target) => target.name === other))

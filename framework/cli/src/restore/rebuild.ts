@@ -5,11 +5,12 @@ import {
   readSeedStart,
   readStreamInfo,
   streamName,
+  readPartitionCount,
 } from "@lockstep/nats"
 import { downloadSnapshot } from "@lockstep/operator"
-import { Failure } from "@lockstep/operator/text"
-import { ask, type Offer, OFFER } from "@lockstep/runtime"
-import { isGroupRecorded } from "../deployment/missing-group.ts"
+import { Failure, formatCountOf } from "@lockstep/operator/text"
+import { ask, type Offer, OFFER, type SnapshotRecord } from "@lockstep/runtime"
+import { isGroupRecorded, recordedPartitionsOf } from "../deployment/missing-group.ts"
 import type { ArchiveRecord } from "../backup/archive.ts"
 import { commonDescriptionOf, selectNames, withoutFlagsOf } from "../deployment/replica-selection.ts"
 import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
@@ -19,6 +20,7 @@ import { chooseRemains, placedSurvivorsOf, type Remains } from "./remains.ts"
 import { inspectSurvivors, retireSurvivors, runningOf } from "../deployment/survivors.ts"
 import { RestoreTarget } from "./target.ts"
 import { poolOf } from "../apply/placement.ts"
+import { checkUndivided } from "../backup/split-check.ts"
 
 interface RebuildOptions {
   readonly groups: ReadonlyArray<string>
@@ -69,15 +71,33 @@ export async function planRebuild(
       "to go ahead, run the same command with --accept-loss",
     )
   async function* records(): AsyncGenerator<ArchiveRecord> {
-    for (const { target, partitions } of groups) {
-      yield target.saved
-      for (const [index, { held }] of partitions.entries()) {
-        const log = { group: target.name, partition: Partition(index) }
-        yield* downloadSnapshot({ connection, log, mode: target.group.classes.mode }, held)
-      }
+    for (const group of groups) {
+      const { saved } = group.target
+      const failure = (): Failure =>
+        new Failure(
+          "refused",
+          `the replicas' files of group ${saved.group} do not all come from ${formatCountOf(saved.partitions, "partition")}, as during a split. Its logs were not created.`,
+          "set partitions to the number that the group had, or run lockstep restore FILE",
+        )
+      yield saved
+      yield* checkUndivided(snapshotsOf(connection, group), {
+        partitions: saved.partitions,
+        mayBeHeld: true,
+        failure,
+      })
     }
   }
   return { targets: groups.map(({ target }) => target), records }
+}
+
+async function* snapshotsOf(
+  connection: Connection,
+  { target, partitions }: RebuiltGroup,
+): AsyncGenerator<SnapshotRecord> {
+  for (const [index, { held }] of partitions.entries()) {
+    const log = { group: target.name, partition: Partition(index) }
+    yield* downloadSnapshot({ connection, log, mode: target.group.classes.mode }, held)
+  }
 }
 
 /** Returns nothing for a group that is not lost, or that has never existed. */
@@ -115,7 +135,10 @@ async function planGroup(
     ...described,
     // No replica of a placed group need have the files of the last partition.
     ...(isPlaced && {
-      partitions: Math.max(all.partitions, ...Array.from(survivors.values(), (one) => one.partitions)),
+      partitions: Math.max(
+        recordedPartitionsOf(all) ?? all.partitions,
+        ...Array.from(survivors.values(), (one) => one.partitions),
+      ),
     }),
   } as const
   const target = await RestoreTarget.check(connection, project, { saved, source: SOURCE })
@@ -167,13 +190,10 @@ async function requestFinalOffers(
 }
 
 /** `"rebuilt"` means that all logs exist, but the rebuild that created them may have been interrupted. */
-async function stateOf(
-  connection: Connection,
-  { group, partitions }: Manifest,
-): Promise<"intact" | "lost" | "rebuilt"> {
+async function stateOf(connection: Connection, { group }: Manifest): Promise<"intact" | "lost" | "rebuilt"> {
   const name = GroupName(group)
   const logs = await Promise.all(
-    Array.from({ length: partitions }, (_, index) =>
+    Array.from({ length: (await readPartitionCount(connection, name)) ?? 1 }, (_, index) =>
       readStreamInfo(connection, streamName(name, Partition(index))),
     ),
   )

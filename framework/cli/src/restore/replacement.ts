@@ -8,6 +8,7 @@ import {
   streamName,
   UnknownGroup,
   UnsafeSetting,
+  readPartitionCount,
 } from "@lockstep/nats"
 import { findLaggingServers } from "@lockstep/operator"
 import { Failure } from "@lockstep/operator/text"
@@ -18,17 +19,16 @@ import type { Manifest } from "../manifest/manifest.ts"
 export async function checkReplaceable(connection: Connection, manifest: Manifest): Promise<void> {
   const group = GroupName(manifest.group)
   const accept = ["single-copy-log", ...acceptedRisksOf(manifest)] as const
-  const found = await describeGroup(connection, group, { environment: "production", accept }).catch(
-    (cause: unknown) => {
-      if (cause instanceof UnsafeSetting) throw refusal(cause.message, "lockstep doctor")
-      // An interrupted restore has left some of the logs.
-      if (!(cause instanceof UnknownGroup || cause instanceof GroupMismatch)) throw cause
-    },
-  )
-  if (found && found.partitions !== manifest.partitions)
+  await describeGroup(connection, group, { environment: "production", accept }).catch((cause: unknown) => {
+    if (cause instanceof UnsafeSetting) throw refusal(cause.message, "lockstep doctor")
+    // An interrupted restore has left some of the logs.
+    if (!(cause instanceof UnknownGroup || cause instanceof GroupMismatch)) throw cause
+  })
+  const partitions = (await readPartitionCount(connection, group)) ?? 0
+  if (partitions > manifest.partitions)
     throw refusal(
-      `group ${group} has ${found.partitions} partitions on the servers, but was saved with ${manifest.partitions}.`,
-      "check that this is the right archive",
+      `group ${group} has ${partitions} partitions on the servers, but the manifest gives it ${manifest.partitions}, so some of its logs would remain.`,
+      `check that this is the right archive. To restore one from before a split, keep partitions: ${partitions} in the manifest`,
     )
   const down = await findLaggingServers(connection, streamName(group, Partition(0)))
   if (manifest.log.servers.length - down.length < manifest.log.copies && down.length > 0)

@@ -92,7 +92,10 @@ export async function restore(options: RestoreOptions): Promise<void> {
       connection,
       plan.targets.map(({ saved }) => saved),
     )
-  printStderr("Start the replicas if they are stopped, then run lockstep apply. Callers must connect again.")
+  const split = plan.targets.some(({ isSmaller }) => isSmaller) ? ", which splits the partitions again" : ""
+  printStderr(
+    `Start the replicas if they are stopped, then run lockstep apply${split}. Callers must connect again.`,
+  )
 }
 
 function checkFlags({ file, fromReplicas, acceptLoss, without, replace }: RestoreOptions): void {

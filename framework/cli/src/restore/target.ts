@@ -15,7 +15,7 @@ import {
 import { SeedWriter } from "@lockstep/operator"
 import { encodeCheckpointRequest, decodeBucket } from "@lockstep/replication"
 import { checkClassShapes, possibleGroupsOf, type SnapshotRecord } from "@lockstep/runtime"
-import { Failure } from "@lockstep/operator/text"
+import { Failure, formatCountOf } from "@lockstep/operator/text"
 import { createLogs } from "../apply/logs.ts"
 import type { ArchivedGroup } from "../backup/archive.ts"
 import { describeClasses, findFaultToleranceGaps } from "../project/classes.ts"
@@ -51,12 +51,13 @@ export class RestoreTarget {
   ): Promise<RestoreTarget> {
     const { saved, source } = from
     const [group, name] = [matchProject(project, saved), GroupName(saved.group)]
-    const logs = await Promise.all(
-      Array.from({ length: saved.partitions }, (_, index) =>
+    const all = await Promise.all(
+      Array.from({ length: group.manifest.partitions }, (_, index) =>
         readStreamInfo(connection, streamName(name, Partition(index))),
       ),
     )
-    if (from.mayReplace === true && logs.some((log) => log !== undefined)) {
+    const logs = all.slice(0, saved.partitions) // a later split has added the others
+    if (from.mayReplace === true && all.some((log) => log !== undefined)) {
       await checkReplaceable(connection, group.manifest)
       const origins = logs.map(() => undefined)
       return new RestoreTarget(connection, {
@@ -71,7 +72,9 @@ export class RestoreTarget {
     const origins = logs.map((log) => originFromMetadata(log?.config.metadata))
     const isReleased =
       origins.some((origin) => origin?.seed) && (await readSeedStart(connection, name)) === undefined
-    const isOurs = logs.every((log, index) => log === undefined || origins[index]?.source === source)
+    const isOurs = (logs.includes(undefined) ? all : logs).every(
+      (log, index) => log === undefined || origins[index]?.source === source,
+    )
     if (!isOurs || (isReleased && logs.includes(undefined)))
       throw refusal(
         logs.includes(undefined)
@@ -111,7 +114,14 @@ export class RestoreTarget {
   }
 
   get description(): string {
-    return `restore group ${this.name} as of ${this.saved.time}${this.isReplacing ? ", in place of its present state" : ""}`
+    const { time, partitions } = this.saved
+    const count = this.isSmaller ? `, with ${formatCountOf(partitions, "partition")}` : ""
+    return `restore group ${this.name} as of ${time}${count}${this.isReplacing ? ", in place of its present state" : ""}`
+  }
+
+  /** True if the group was saved before a split, which `lockstep apply` repeats. */
+  get isSmaller(): boolean {
+    return this.saved.partitions < this.group.manifest.partitions
   }
 
   createSeedStream(): Promise<void> {
@@ -138,13 +148,14 @@ export class RestoreTarget {
 
   /** Creates the logs. From then on, replicas install the seeds. */
   async create(): Promise<void> {
-    const { authority, checkpointEveryBatches } = this.saved
+    const { authority, checkpointEveryBatches, partitions } = this.saved
     const origins = this.#origins.map((origin, index) => {
       if (origin === undefined) throw new Error(`partition ${index} of group ${this.name} has no saved state`)
       return origin
     })
     const signed = authority !== undefined
-    await createLogs(this.#connection, this.group, { origins, signed, checkpointEveryBatches })
+    const group = { ...this.group, manifest: { ...this.group.manifest, partitions } }
+    await createLogs(this.#connection, group, { origins, signed, checkpointEveryBatches })
     // Replicas start after a log's first entry. A state machine certifies its state at the second.
     const entries = this.group.classes.mode.traits.decides === "votes" ? 2 : 1
     for (const [index, { firstSeq }] of origins.entries())
@@ -153,12 +164,12 @@ export class RestoreTarget {
 
   /** Throws a `Failure` if callers would not find an actor. The replicas' files do not record the setting `tags`. */
   #checkTags(partition: number, record: SnapshotRecord): void {
-    const { manifest } = this.group
-    if (record._tag !== "Bucket" || manifest.partitions === 1) return
+    const [{ manifest }, { partitions }] = [this.group, this.saved]
+    if (record._tag !== "Bucket" || partitions === 1) return
     for (const [id] of decodeBucket(record.bytes, record.index)) {
       const actor = parseActorRowId(id)
       if (actor === undefined || actor.type === OUTBOX_CLASS.type || tagOf(actor.key) === undefined) continue
-      if (partitionOf(actor, manifest) !== partition)
+      if (partitionOf(actor, { partitions, tags: manifest.tags }) !== partition)
         throw new Failure(
           "refused",
           `${manifest.placeOf("tags")}: the actors of group ${this.name} were placed with tags: ${!manifest.tags}. Its logs were not created.`,
@@ -207,10 +218,11 @@ function matchProject(project: Project, saved: ArchivedGroup): ProjectGroup {
       "restore with the code that the group ran",
     )
   const matched = { manifest: manifestOfGroup(project.manifest, group), classes: describeClasses(actors) }
-  if (matched.manifest.partitions !== partitions)
+  const maySplit = matched.classes.mode.restore?.inherit !== undefined
+  if (maySplit ? matched.manifest.partitions % partitions !== 0 : matched.manifest.partitions !== partitions)
     throw refusal(
       `${matched.manifest.placeOf("partitions")}: group ${group} was saved with ${partitions} partitions, but the manifest gives it ${matched.manifest.partitions}.`,
-      `set partitions: ${partitions} in the manifest`,
+      `set partitions: ${partitions}${maySplit ? ", or a multiple," : ""} in the manifest`,
     )
   const obstacle = tagsObstacleOf(saved, matched.manifest)
   if (obstacle !== undefined)

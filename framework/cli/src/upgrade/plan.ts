@@ -1,6 +1,11 @@
 import { type ActorClass, defineActor } from "@lockstep/actor"
 import { UnknownGroup } from "@lockstep/nats"
-import { type GroupStatusSnapshot, describeStuckCall, stuckCallsOf } from "@lockstep/operator/readers"
+import {
+  type GroupStatusSnapshot,
+  describeStuckCall,
+  stuckCallsOf,
+  unsettledSplitOf,
+} from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import {
   type CandidateBuild,
@@ -119,6 +124,9 @@ export function newcomersOf({ deployment, before, isPlaced }: GroupUpgrade): Rea
 export function checkRollable(group: GroupUpgrade): void {
   const { deployment, before, label } = group
   const { mode } = deployment.classes
+  const split = unsettledSplitOf(before)
+  if (split !== undefined)
+    throw refusal(printable(split.found), `${split.remedy}. Then run the same command again`)
   if (group.isPlaced) checkPool(group)
   else checkVoters(group)
   const [stuck] = stuckCallsOf(before).map(describeStuckCall)

@@ -74,6 +74,15 @@ export async function createChildLog(
   return found.state.last_seq >= firstSeq
 }
 
+/** Returns the number of partitions in a group's first log, or undefined without that log. Rejects with LogUnavailable. */
+export async function readPartitionCount(
+  connection: Connection,
+  group: GroupName,
+): Promise<number | undefined> {
+  const info = await readStreamInfo(connection, streamName(group, Partition(0)))
+  return info && Number(info.config.metadata?.[META.partitions] ?? 1)
+}
+
 /** Raises the number of partitions that callers and replicas read. Rejects with LogUnavailable. */
 export function recordPartitions(
   connection: Connection,

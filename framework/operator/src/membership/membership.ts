@@ -34,6 +34,7 @@ import {
   newerRoster,
 } from "./roster-commit.ts"
 import { holdUncleanElections } from "./unclean-election.ts"
+import { checkNoSplit } from "../split/split-state.ts"
 
 /** Options for {@link changeMembership}. */
 export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name"> {
@@ -154,7 +155,7 @@ export class MarginTooSmall extends Error {
  * `$JS.API.STREAM.NAMES`, and `$JS.API.STREAM.INFO.*`, `$JS.API.STREAM.MSG.GET.*` and
  * `$JS.API.STREAM.UPDATE.*` of the group's streams; subscribe to `peer.<group>.>` and `_INBOX.>`.
  *
- * Rejects with MarginTooSmall (nothing was changed), MembershipConflict, LogUnavailable, ServerTooOld,
+ * Rejects with MarginTooSmall or SplitPending (nothing was changed), MembershipConflict, LogUnavailable, ServerTooOld,
  * UnknownGroup or UnsafeSetting, and with TypeError for an invalid list of replicas. After LogUnavailable,
  * only some partitions may have changed: call it again.
  *
@@ -190,8 +191,11 @@ export async function changeMembership(options: ChangeMembershipOptions): Promis
       await holdUncleanElections(connection, descriptor, { staying, deadlineMs, partition })
     const logs = rosters.map((_, index) => ({ group, partition: Partition(index) }))
     if (move !== undefined) await carryOutPlacement(connection, move, { deadlineMs })
-    else if (mode.uses.includes("log")) await changeVoters(connection, logs, { wanted, mode, group, rosters })
-    else if (mode.moves === undefined) await changeSites(connection, descriptor, { wanted, mode, deadlineMs })
+    else if (mode.uses.includes("log")) {
+      await checkNoSplit(connection, descriptor)
+      await changeVoters(connection, logs, { wanted, mode, group, rosters })
+    } else if (mode.moves === undefined)
+      await changeSites(connection, descriptor, { wanted, mode, deadlineMs })
     else await rebalanceActors(connection, logs, { wanted, mode, moves: mode.moves, deadlineMs })
     return await describeGroup(connection, group)
   } finally {

@@ -28,6 +28,7 @@ import { movePartition, PlacementUnfinished } from "./partition-move.ts"
 import { planVoters, type Pool } from "./pool.ts"
 import { MoveRefused } from "./rebalance.ts"
 import { holdUncleanElections } from "./unclean-election.ts"
+import { SplitPending, unsettledSplitOf } from "../split/split-state.ts"
 
 /** Options for {@link placeGroup}. */
 export interface PlaceGroupOptions extends Omit<ConnectionOptions, "name">, Pool {
@@ -99,12 +100,21 @@ const DEADLINE_MS = 120_000
 const LOCK_WAIT = { timeoutMs: 3000, intervalMs: 200 }
 const CONCURRENT_MOVES_MAX = 8
 
-/** Returns the moves that bring a group onto the pool, including interrupted ones. Changes nothing. */
-export async function planMoves(connection: Connection, name: GroupName, pool: Pool): Promise<PlacementPlan> {
+/**
+ * Returns the moves that bring a group onto the pool, including interrupted ones. Changes nothing. With `partitions`,
+ * it predicts the moves that will follow a split.
+ */
+export async function planMoves(
+  connection: Connection,
+  name: GroupName,
+  { partitions, ...pool }: Pool & { readonly partitions?: number },
+): Promise<PlacementPlan> {
   const group = await describeGroup(connection, name)
   checkSigningKey(connection.key, group, "operator")
-  const targets = planVoters(pool, group.rosters)
-  const moves = group.rosters.map(async (roster, index) => {
+  const factor = (partitions ?? group.partitions) / group.partitions
+  const rosters = Array.from({ length: factor }, () => group.rosters).flat()
+  const targets = planVoters(pool, rosters)
+  const moves = rosters.map(async (roster, index) => {
     const move = moveOf(Partition(index), roster, targets[index] ?? [])
     if (!isSameMembership(roster, { voters: move.voters, standbys: [] })) return [move]
     const info = await readStreamInfo(connection, streamName(name, move.partition))
@@ -215,6 +225,8 @@ async function checkReplicas(
     group.group,
     moves.flatMap(({ voters, leaving }) => voters.concat(leaving)),
   )
+  const split = unsettledSplitOf({ ...group, replicas: reports.values() })
+  if (split !== undefined) throw new SplitPending(split)
   for (const { partition, voters, joining, leaving } of moves) {
     const obstacles = [...voters, ...leaving].flatMap((replica) => {
       const report = reports.get(replica)

@@ -10,6 +10,7 @@ import {
 import type { Link, OutboxChange } from "@lockstep/replication"
 import { enableWorkflows, checkSupport } from "./enable-workflows.ts"
 import { changeOutbox, MessagingRefused, noMessagingError, readGroupProfile, readOutboxes } from "./outbox.ts"
+import { checkNoSplit } from "../split/split-state.ts"
 
 /** Options for {@link linkGroups}. */
 export interface LinkGroupsOptions extends Omit<ConnectionOptions, "name"> {
@@ -37,7 +38,7 @@ export interface LinkGroupsOptions extends Omit<ConnectionOptions, "name"> {
  *
  * Rejects with MessagingRefused if a group has no class with `messaging: true`, if the groups are not signed by the
  * same authority, or if a replica does not report support for workflows or tags that it needs. Rejects with
- * MessagingUnconfirmed, LogUnavailable, ServerTooOld or UnknownGroup; some links may then exist in one direction only,
+ * MessagingUnconfirmed, SplitPending, LogUnavailable, ServerTooOld or UnknownGroup; some links may then exist in one direction only,
  * and their messages wait until you call it again.
  *
  * @example
@@ -97,6 +98,7 @@ export async function describeLinks(
         deadlineMs,
       )
       if (!usesMessaging) throw noMessagingError(group)
+      await checkNoSplit(connection, descriptor)
       return { link: { group, partitions, ...(tags && { tags }), quorum, classes }, hasWorkflows }
     }),
   )

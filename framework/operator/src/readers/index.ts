@@ -87,3 +87,4 @@ export {
   type TableCell,
 } from "./status/tables.ts"
 export type { RunChange } from "../run-change.ts"
+export { unsettledSplitOf } from "../split/split-state.ts"

@@ -87,15 +87,14 @@ export async function planSplit(
   const others = await Promise.all(
     linked.map(async (one) => [one, await askForReports(connection, one)] as const),
   )
-  const isUnsettled =
-    from > group.partitions ||
-    [...splits, ...others.flatMap(([, ownReports]) => agreedSplitsIn(ownReports.values()))].some(
-      (one) => one.unsettled?.group === name,
-    )
+  const unsettled = [...splits, ...others.flatMap(([, theirs]) => agreedSplitsIn(theirs.values()))].find(
+    (one) => one.unsettled?.group === name,
+  )?.unsettled
+  const isUnsettled = from > group.partitions || unsettled !== undefined
   const actors = Math.max(0, ...[...reports.values()].map((one) => sumOver(one, (own) => own.actors)))
   const plan = { group, from, to, isUnsettled, actors, pauseMs: 0 }
   checkCount(group, from, to)
-  if (to === from) return plan
+  if (to === from || to === unsettled?.to) return plan // an attempt that has begun needs only a quorum
   const refuse = (found: ConstructorParameters<typeof SplitRefused>[1]): never => {
     throw new SplitRefused(name, found)
   }

@@ -1,6 +1,38 @@
-import { agreeOnItems, type PartitionReport, type ReplicaReport } from "@lockstep/runtime"
+import type { Connection, GroupDescriptor } from "@lockstep/nats"
+import { agreeOnItems, ask, type PartitionReport, type ReplicaReport, STATUS } from "@lockstep/runtime"
+
+/**
+ * A split of the group, or of a linked group, is running or was interrupted.
+ *
+ * Effect: Nothing was changed.
+ *
+ * Remedy: Wait for the split to end. If it was interrupted, repeat `lockstep apply` or `splitGroup()`.
+ */
+export class SplitPending extends Error {
+  readonly _tag = "SplitPending"
+  override readonly name = "SplitPending"
+
+  constructor({ group, to }: Pick<UnsettledSplit, "group" | "to">) {
+    super(
+      `The split of group ${group} into ${to} partitions has not finished. Nothing was changed. Wait for it, or repeat it if it was interrupted.`,
+    )
+  }
+}
+
+/** A split that an operator has begun and not settled. Membership, builds, links and backups must wait for its end. */
+export interface UnsettledSplit {
+  /** The group that splits, which may be a linked one. */
+  readonly group: string
+  readonly to: number
+  /** Whether messages, subscribers or new callers wait. Otherwise only the cleanup is missing. */
+  readonly isBlocking: boolean
+  readonly found: string
+  readonly remedy: string
+}
 
 type AgreedSplit = Omit<NonNullable<PartitionReport["split"]>, "outboxRows"> & { readonly partition: number }
+
+const REPORT_TIMEOUT_MS = 1000
 
 /** Returns the states of splits that a quorum of a group's replicas report for its partitions. */
 export function agreedSplitsIn(all: Iterable<ReplicaReport>): ReadonlyArray<AgreedSplit> {
@@ -14,26 +46,42 @@ export function agreedSplitsIn(all: Iterable<ReplicaReport>): ReadonlyArray<Agre
   }).map(({ first }) => first)
 }
 
-/**
- * Describes a split that an operator has begun and not settled, if the reports show one. Membership, builds, links and
- * backups must wait for its end. `published` is the number of partitions in the group's metadata.
- */
-export function describeUnsettledSplit(
-  reports: Iterable<ReplicaReport>,
-  { group, published }: { readonly group: string; readonly published: number },
-): { readonly group: string; readonly text: string; readonly holdsMessages: boolean } | undefined {
-  const splits = agreedSplitsIn(reports)
-  const count = Math.max(published, ...splits.map(({ partitions }) => partitions))
+/** `rosters` are those of the partitions in the group's metadata. */
+export function unsettledSplitOf({
+  group: own,
+  rosters,
+  replicas,
+}: {
+  readonly group: string
+  readonly rosters: ReadonlyArray<unknown>
+  readonly replicas: Iterable<ReplicaReport>
+}): UnsettledSplit | undefined {
+  const splits = agreedSplitsIn(replicas)
+  const count = Math.max(rosters.length, ...splits.map(({ partitions }) => partitions))
   const held = splits.find(({ unsettled }) => unsettled?.phase === "held")?.unsettled
-  const found = held ?? splits.find(({ unsettled }) => unsettled !== undefined)?.unsettled
-  const attempt = found ?? (count > published ? { group, to: count } : undefined)
-  return (
-    attempt && {
-      group: attempt.group,
-      text: `the split of group ${attempt.group} into ${attempt.to} partitions has not finished`,
-      holdsMessages: held !== undefined || count > published,
-    }
-  )
+  const unpublished = count > rosters.length ? { group: own, to: count } : undefined
+  const attempt = held ?? unpublished ?? splits.find(({ unsettled }) => unsettled !== undefined)?.unsettled
+  if (attempt === undefined) return undefined
+  const [{ group, to }, isBlocking] = [attempt, (held ?? unpublished) !== undefined]
+  return {
+    group,
+    to,
+    isBlocking,
+    found: `the split of group ${group} into ${to} partitions has not finished${isBlocking ? ", so messages and subscribers may wait" : ""}`,
+    remedy: "run lockstep apply, unless it is still running",
+  }
+}
+
+/** Rejects with SplitPending if the replicas report an unsettled split. An operator that may not ask them goes on. */
+export async function checkNoSplit(connection: Connection, descriptor: GroupDescriptor): Promise<void> {
+  const { group, rosters } = descriptor
+  const reports = await ask(STATUS, { connection, group }, undefined, {
+    timeoutMs: REPORT_TIMEOUT_MS,
+    validate: (report) => (Array.isArray(report.partitions) && report.mode.kind !== "" ? report : undefined),
+    isEnough: (answers) => rosters.every(({ voters }) => voters.every((voter) => answers.has(voter))),
+  })
+  const split = unsettledSplitOf({ group, rosters, replicas: reports.values() })
+  if (split !== undefined) throw new SplitPending(split)
 }
 
 /** Returns the number of equal reports that one correct replica is among. Most replicas state it truly. */

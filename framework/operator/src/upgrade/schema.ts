@@ -31,6 +31,7 @@ import {
   takeClassCensus,
   until,
 } from "@lockstep/runtime"
+import { checkNoSplit } from "../split/split-state.ts"
 
 /** Options for {@link upgradeSchema}. */
 export interface UpgradeOptions extends Omit<ConnectionOptions, "name"> {
@@ -139,7 +140,7 @@ export class SchemaConflict extends Error {
  * Other modes are upgraded by restarting the replicas. For their classes, this changes nothing and rejects
  * with a TypeError that explains the steps.
  *
- * Rejects with UpgradeRefused (nothing was changed), UpgradeUnfinished, SchemaConflict, DefinitionError,
+ * Rejects with UpgradeRefused or SplitPending (nothing was changed), UpgradeUnfinished, SchemaConflict, DefinitionError,
  * LogUnavailable, ServerTooOld, UnknownGroup or UnsafeSetting. After LogUnavailable, only some partitions may
  * be upgraded: call it again.
  *
@@ -167,6 +168,7 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
   try {
     const descriptor = await describeGroup(connection, group)
     checkSigningKey(connection.key, descriptor, "operator")
+    await checkNoSplit(connection, descriptor)
     const { holders: needed, quorum } = quorumSizesOf(options.actors, descriptor)
     const { deadlineMs = 60_000 } = options
     // Use the roster in the log: a removed replica must not count, even if the stream metadata still lists

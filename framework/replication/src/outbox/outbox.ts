@@ -105,6 +105,8 @@ interface OutboxSplit extends Partitioning {
   readonly ownership: Ownership | undefined
   /** The group whose attempt to split holds the partition. */
   readonly heldFor: GroupName | undefined
+  /** That group's number of partitions before the attempt. */
+  readonly heldPartitions?: number | undefined
   /** Set while the outbox keeps rows for the partition's children. */
   readonly division:
     | {
@@ -264,10 +266,17 @@ export class TransactionalOutbox {
     return this.#held.values()
   }
 
-  /** Whether the receivers have acknowledged every batch of the channels that a split holds. */
+  /**
+   * Whether the receivers have acknowledged every batch of the channels that a split holds. A group that was restored
+   * with fewer partitions gets the receivers of some channels only from the split.
+   */
   get isDrained(): boolean {
+    const { heldFor, heldPartitions = Infinity } = this.#split
     return [...this.outbound.all()].every(
-      ({ to, trimmed, last }) => trimmed.number === last.number || !this.#holdsMessagesTo(to.group),
+      ({ to, trimmed, last }) =>
+        trimmed.number === last.number ||
+        !this.#holdsMessagesTo(to.group) ||
+        (to.group === heldFor && to.partition >= heldPartitions),
     )
   }
 

@@ -214,6 +214,7 @@ export class SplitTracker {
       tags,
       ownership: this.#ownership,
       heldFor: phase._tag === "Held" ? phase.attempt.group : undefined,
+      heldPartitions: phase._tag === "Held" ? phase.attempt.from : undefined,
       division:
         phase._tag === "Divided" && phase.handover.outbox !== undefined
           ? { handover: phase.handover.outbox, goesToChild: this.#goesToChildIn(phase.attempt) }

@@ -6,6 +6,7 @@ import type { LogState } from "./survey-logs.ts"
 import type { GroupStatusSnapshot, ReplicaReportWithClockSkew } from "./survey.ts"
 import { describeReplicasWithoutTags, placementProblemsOf } from "./placement.ts"
 import { mergeAcrossPartitions } from "../../text/figures.ts"
+import { unsettledSplitOf } from "../../split/split-state.ts"
 
 /** The unhealthy states of a group, from most to least severe. */
 const SEVERITIES = ["diverged", "down", "degraded"] as const
@@ -44,9 +45,13 @@ export function assessHealth(
       degraded(`${name} does not respond${name === SURGE_REPLICA ? SURGE_ADVICE : ""}`),
     ),
     ...survey.replicas.flatMap((replica) => [...replicaProblems(replica)]),
-    ...[...placementProblemsOf(survey), ...describeReplicasWithoutTags(survey)].map(({ found, remedy }) =>
-      degraded(`${found}: ${remedy}`),
-    ),
+    ...[
+      ...placementProblemsOf(survey),
+      ...describeReplicasWithoutTags(survey),
+      unsettledSplitOf(survey) ?? [],
+    ]
+      .flat()
+      .map(({ found, remedy }) => degraded(`${found}: ${remedy}`)),
     ...survey.logs.flatMap((log) => [...logProblems(log)]),
     ...describeQuarantines(survey).map(({ found }) => degraded(found)),
   ]

@@ -161,6 +161,12 @@ const ReplicaReportSchema = z.looseObject({
         )
         .optional(),
       messaging: MessagingReportSchema.optional(),
+      split: z
+        .looseObject({
+          partitions: z.int(),
+          unsettled: z.looseObject({ group: z.string(), to: z.int() }).optional(),
+        })
+        .optional(),
       term: z
         .looseObject({ position: z.number(), committed: z.number(), inSync: z.array(z.string()) })
         .optional(),
