@@ -64,30 +64,15 @@ export class InSyncTracker {
 
   /** The reason to refuse writes if too few replicas are responding, otherwise undefined. */
   get shortage(): string | undefined {
-    const { rules, store } = this.#state
-    if (store.storedSplit.uncommitted.length > 0 && !this.mayCommitSplit)
-      return "Too few replicas are responding: a step of a split needs a majority of the voters"
-    const heard = this.#respondingBackups
+    const { rules, terms, nowMs } = this.#state
+    const heard = [...this.#followers.all].filter(
+      ({ identity, lastMessageAtMs }) =>
+        terms.roster.voters.includes(identity.replica) && nowMs - lastMessageAtMs <= rules.backupTimeoutMs,
+    ).length
     if (1 + heard >= this.#sizeMin) return undefined
     return rules.replication === "synchronous"
       ? `Too few replicas are in sync: ${1 + heard} including the primary, but \`inSyncMin\` requires ${rules.inSyncMin}`
       : `Too few backups are responding: the primary can reach ${heard}, but \`acknowledgements\` requires ${rules.acknowledgements}`
-  }
-
-  /** Whether enough replicas are responding to commit a split record, apart from the needs of every write. */
-  get mayCommitSplit(): boolean {
-    const { rules, terms } = this.#state
-    return (
-      rules.replication !== "asynchronous" || 2 * (1 + this.#respondingBackups) > terms.roster.voters.length
-    )
-  }
-
-  get #respondingBackups(): number {
-    const { rules, terms, nowMs } = this.#state
-    return [...this.#followers.all].filter(
-      ({ identity, lastMessageAtMs }) =>
-        terms.roster.voters.includes(identity.replica) && nowMs - lastMessageAtMs <= rules.backupTimeoutMs,
-    ).length
   }
 
   /**

@@ -129,6 +129,8 @@ export class Lease {
 
   /** The reason to refuse writes if too few replicas are responding, otherwise undefined. */
   get shortage(): string | undefined {
+    if (this.#state.store.storedSplit.uncommitted.length > 0 && !this.mayCommitSplit)
+      return "Too few replicas are in sync: a step of a split needs a majority of the voters"
     return this.#inSync.shortage
   }
 
@@ -168,14 +170,17 @@ export class Lease {
     return Math.max(store.committed, Math.min(bound, this.#splitBound, ...positions))
   }
 
-  /** Whether a split record could be committed now. */
+  /**
+   * Whether enough replicas are in sync to commit a split record. An unclean election chooses the most advanced
+   * survivor, so an asynchronous group needs a majority.
+   */
   get mayCommitSplit(): boolean {
-    return this.#inSync.mayCommitSplit
+    return this.#state.rules.replication !== "asynchronous" || this.#hasMajorityInSync
   }
 
-  /** Whether every in-sync replica and a majority of the voters have stored the state that this term began with. */
+  /** Whether a majority of the voters is in sync, and each has stored the state that this term began with. */
   get isStartDurable(): boolean {
-    return Math.min(this.#heldByInSync, this.#heldByMajority) >= this.#state.terms.current.start
+    return this.#hasMajorityInSync && this.#heldByInSync >= this.#state.terms.current.start
   }
 
   /**
@@ -251,16 +256,11 @@ export class Lease {
     })
   }
 
-  /**
-   * The position before the first split record that an election could undo. Every replica that may be elected needs
-   * the record. An unclean election chooses the most advanced survivor, so it also needs a majority of the voters.
-   */
+  /** The position before the first split record that an election could undo. */
   get #splitBound(): number {
-    const { store, rules } = this.#state
-    const { uncommitted } = store.storedSplit
+    const { uncommitted } = this.#state.store.storedSplit
     if (uncommitted.length === 0) return Infinity
-    const byMajority = rules.replication === "asynchronous" ? this.#heldByMajority : Infinity
-    const final = Math.min(this.#heldByInSync, byMajority)
+    const final = this.mayCommitSplit ? this.#heldByInSync : 0
     return (uncommitted.find((position) => position > final) ?? Infinity) - 1
   }
 
@@ -273,15 +273,13 @@ export class Lease {
     return Math.min(store.durable, ...backups.map((backup) => durablePositionOf(this.#followers.get(backup))))
   }
 
-  get #heldByMajority(): number {
-    const { store, terms, options } = this.#state
-    const followers = [...this.#followers.all]
-    const positions = terms.roster.voters.map((voter) =>
-      voter === options.replica
-        ? store.durable
-        : durablePositionOf(followers.find(({ identity }) => identity.replica === voter)),
+  /** Whether the in-sync set has a majority of the voters, also once a renewal takes effect. */
+  get #hasMajorityInSync(): boolean {
+    const { current, roster } = this.#state.terms
+    return [current, ...this.#proposals].every(
+      ({ inSync }) =>
+        2 * inSync.filter(({ replica }) => roster.voters.includes(replica)).length > roster.voters.length,
     )
-    return positions.toSorted((a, b) => b - a)[Math.floor(positions.length / 2)] ?? 0
   }
 
   get #mostUpToDateBackup(): ReplicaId | undefined {

@@ -27,7 +27,7 @@ interface Work {
 export interface SplitsHost {
   /**
    * Whether the primary holds its lease, has committed all inherited records, and is not handing over. Enough
-   * replicas must also respond to commit a split record.
+   * replicas must also be in sync to commit a split record.
    */
   isServing(): boolean
   /** Ends an execution without its changes. Its result will be ignored. */

@@ -275,7 +275,7 @@ describe("a split record", () => {
     const { near, backups } = held({ near: Plain }, (group) => group.call("add", STAYS))
     near.node(backups[0]).disk.isStuck = true
     send(near, SPLIT)
-    const page = near.call(KEYS_METHOD.name, "*", "")
+    const page = near.call(KEYS_METHOD.name, "*", "", 2)
     near.node(backups[0]).disk.isStuck = false
     near.run()
     expect(value(page)).toEqual({ keys: [], next: "0:" })
