@@ -13,6 +13,7 @@ import type { GroupPlan, SplitCommandPlan, SplitIncident, SplitScenario } from "
 import { GROUPS } from "./workload.ts"
 
 const CALLERS_PER_CLIENT = 2
+const LINK_POLL_MS = 100
 
 /** Two linked groups with their callers and operators, during the faults. */
 export class SplitDeployment {
@@ -59,19 +60,14 @@ export class SplitDeployment {
   }
 
   start(): void {
-    const { scenario, schedule } = this.world
+    const hasPrimaries = this.groups.some(({ mode }) => mode.traits.decides === "primary")
     for (const group of this.groups) {
-      const links = this.groups.filter((other) => other !== group).map(({ link }) => link)
-      for (const partition of group.live) {
-        partition.append(partition.entryOf({ _tag: "Link", links }, 1))
-        partition.append(partition.entryOf({ _tag: "Limits", limits: scenario.limits }, 2))
-      }
+      this.#link(group)
       group.start()
-      this.#startCallers(group)
+      if (!hasPrimaries) this.#startCallers(group)
     }
-    for (const incident of scenario.incidents)
-      if (incident.atMs < scenario.durationMs)
-        schedule.after(incident.atMs, incident.kind, () => this.#carryOut(incident))
+    if (hasPrimaries) this.#startOnceLinked()
+    else this.#scheduleIncidents()
   }
 
   inject(fault: Fault): void {
@@ -110,6 +106,35 @@ export class SplitDeployment {
     })
     this.commands.push(command)
     return command
+  }
+
+  #link(group: SimulatedGroup): void {
+    const links = this.groups.filter((other) => other !== group).map(({ link }) => link)
+    for (const partition of group.live) {
+      partition.append(partition.entryOf({ _tag: "Link", links }, 1))
+      partition.append(partition.entryOf({ _tag: "Limits", limits: this.world.scenario.limits }, 2))
+    }
+  }
+
+  /** A partition ignores the changes that it reads before it has a primary, so the operator repeats them. */
+  #startOnceLinked(): void {
+    this.world.schedule.after(LINK_POLL_MS, "an operator links the groups", () => {
+      if (this.world.healedAtMs > 0) return
+      const unlinked = this.groups.filter(({ live }) =>
+        live.some(({ status, outbox }) => status === undefined || (outbox?.settings.revision ?? 2) < 2),
+      )
+      for (const group of unlinked) this.#link(group)
+      if (unlinked.length > 0) return this.#startOnceLinked()
+      for (const group of this.groups) this.#startCallers(group)
+      this.#scheduleIncidents()
+    })
+  }
+
+  #scheduleIncidents(): void {
+    const { scenario, schedule } = this.world
+    for (const incident of scenario.incidents)
+      if (schedule.nowMs + incident.atMs < scenario.durationMs)
+        schedule.after(incident.atMs, incident.kind, () => this.#carryOut(incident))
   }
 
   #startCallers(group: SimulatedGroup): void {

@@ -182,6 +182,7 @@ export class SimulatedGroup {
       injectEverywhere: (fault) => {
         for (const { world } of this.partitions) world.inject(fault)
       },
+      mayLoseDisk: () => this.partitions.every(({ world }) => world.modeRun.mayLoseDisk?.(index) !== false),
     })
   }
 }

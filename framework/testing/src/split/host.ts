@@ -143,6 +143,9 @@ export class DividingHost {
           this.#observer.onStored(this)
         }
         if (input._tag === "Persisted" || input._tag === "Tick") this.divideSoon()
+        // With a primary, a step of a split takes effect when its record is committed.
+        const view = this.world.mode.uses.includes("journal") ? protocol.status.split?.() : undefined
+        if (view !== undefined) this.#observer.onView(this, view)
         return outputs
       },
       onOutput: (output) => {

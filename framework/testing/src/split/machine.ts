@@ -14,6 +14,7 @@ interface MachineOptions extends Pick<HostProcess, "index" | "plan" | "random" |
   readonly world: World
   /** Injects a fault into this machine's replica of every partition. */
   readonly injectEverywhere: (fault: Fault) => void
+  readonly mayLoseDisk: () => boolean
 }
 
 /** One process that hosts its replicas of all partitions of a group. They fail together. */
@@ -63,6 +64,7 @@ export class SimulatedMachine implements HostProcess {
   strike(fault: Fault): void {
     const { world, injectEverywhere } = this.#options
     const { kind, durationMs } = fault
+    if ((kind === "disk-lost" || kind === "disk-rotten") && !this.#options.mayLoseDisk()) return
     world.count(kind)
     if (kind === "disk-rolled-back") return this.#rollBackAfter(durationMs)
     if (kind === "pause") this.#suspendFor(durationMs)
@@ -98,6 +100,7 @@ export class SimulatedMachine implements HostProcess {
   #rollBackAfter(durationMs: number): void {
     for (const { disk } of this.hosts) disk.backUp()
     this.#options.world.schedule.after(durationMs, "a disk is rolled back", () => {
+      if (!this.#options.mayLoseDisk()) return
       this.#stopFor(0)
       for (const { disk } of this.hosts) disk.rollBack()
     })

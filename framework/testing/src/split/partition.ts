@@ -43,6 +43,8 @@ export interface SplittingMode<Of extends Scenario = Scenario> {
 export interface SplitPartitionRun extends ModeSpecificRunHooks {
   /** Returns what the class has returned, if the mode's builds add to results. */
   plainResultOf?(result: unknown): unknown
+  /** Whether the partition keeps its state if this machine's disk is damaged now. Default: true. */
+  mayLoseDisk?(machine: number): boolean
   /** Describes the mode's own work that must end after the faults. */
   unfinishedWork?(): ReadonlyArray<string>
 }

@@ -106,7 +106,8 @@ export class SplitSettlement {
     )
     return this.#deployment.live.flatMap((partition) => {
       const { settings } = partition.outbox ?? {}
-      if (settings === undefined) return published.has(partition) ? `${partition.name} is silent` : []
+      if (partition.status === undefined) return published.has(partition) ? `${partition.name} is silent` : []
+      if (settings === undefined) return []
       const isLifted =
         settings.limits.classBacklogBytes + settings.limits.partitionBacklogBytes ===
         classBacklogBytes + partitionBacklogBytes
@@ -170,8 +171,9 @@ function unfinishedChangesOf({ name, isRollingOut, partitions }: SimulatedGroup)
   return isRollingOut ? [...moves, `${name} has machines without the new build`] : moves
 }
 
-function undeliveredWorkOf({ name, outbox, world }: SimulatedPartition): ReadonlyArray<string> {
-  if (outbox === undefined) return [`no replica of ${name} executes`]
+function undeliveredWorkOf({ name, status, outbox, world }: SimulatedPartition): ReadonlyArray<string> {
+  if (status === undefined) return [`no replica of ${name} executes`]
+  if (outbox === undefined) return []
   const counts = {
     "waiting messages": outbox.inboxSize,
     timers: outbox.timers.size,
