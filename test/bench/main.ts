@@ -29,6 +29,7 @@ import { measureService } from "./service/service.ts"
 import { smallBank } from "./service/smallbank.ts"
 import { ycsb } from "./service/ycsb.ts"
 import { measureSizes } from "./sizes.ts"
+import { measureSplit } from "./split.ts"
 import { measureTimers } from "./timers.ts"
 import { measureTracing } from "./tracing.ts"
 import { measureVariants } from "./variants.ts"
@@ -69,6 +70,7 @@ const SUBJECTS: Readonly<Record<string, Subject>> = {
   actors: measureActors,
   partitions: measurePartitions,
   "scale-out": measureScaleOut,
+  split: measureSplit,
   "log-length": measureLogLength,
   "checkpoint-cost": measureCheckpointCost,
   "idle-actors": measureIdleActors,

@@ -56,7 +56,7 @@ it("a split that one group cannot make is refused before any group changes", asy
   expect(await project.run("apply")).toMatchObject({
     code: 3,
     stdout: "",
-    stderr: expect.stringContaining("runs the mode multiMaster, which cannot split"),
+    stderr: expect.stringContaining("runs the mode multi-master, which cannot split"),
   })
   await writeManifest(project, manifest)
   await shop.succeed("backup", "empty.backup")

@@ -24,7 +24,7 @@ export function planUncleanElections(
   }
   const run = (): Promise<void> =>
     holdUncleanElections(connection, { group: GroupName(group), rosters }, { staying, deadlineMs })
-  return [{ text, run }]
+  return [{ text, run, isFirst: true }]
 }
 
 function describeElection(election: PartitionElection): string {

@@ -163,10 +163,6 @@ function* obstaclesOf(
       problem: `the channels of group ${group} are paused`,
       remedy: "resume them, or wait for the backup to end",
     }
-  const other = all.find(({ split }) => (split?.unsettled?.group ?? splitting) !== splitting)?.split
-    ?.unsettled
-  if (other !== undefined)
-    yield { problem: `a split of group ${other.group} is not settled`, remedy: "repeat that split first" }
 }
 
 function pauseMsOf(report: ReplicaReport, factor: number): number {
