@@ -8,7 +8,7 @@ import type { Findings } from "../world-checks/findings.ts"
 import type { DividingHost } from "./host.ts"
 import { SimulatedMachine } from "./machine.ts"
 import { SplitMonitor } from "./monitor.ts"
-import { LIMITED_CALLER, SimulatedPartition, type SplittingMode } from "./partition.ts"
+import { LIMITED_CALLER, SimulatedPartition, type SplittingMode, witnessesOf } from "./partition.ts"
 import type { GroupPlan, SplitScenario } from "./scenario.ts"
 
 const SUPERVISOR_POLL_MS = 50
@@ -80,7 +80,13 @@ export class SimulatedGroup {
   /** The link by which another group knows this one at the start. */
   get link(): Link {
     const [{ created, tags }, classes] = [this.plan, [...definitionsOf(this.workload).keys()]]
-    return { group: this.name, partitions: created, ...(tags && { tags }), quorum: this.mode.quorum, classes }
+    return {
+      group: this.name,
+      partitions: created,
+      ...(tags && { tags }),
+      quorum: witnessesOf(this.mode),
+      classes,
+    }
   }
 
   /** Reads the count from a server that may lag. */

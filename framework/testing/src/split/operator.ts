@@ -11,7 +11,7 @@ import type { Random } from "../scheduler/random.ts"
 import type { World } from "../simulator/world.ts"
 import type { SimulatedGroup } from "./group.ts"
 import type { SimulatedMachine } from "./machine.ts"
-import type { SimulatedPartition } from "./partition.ts"
+import { type SimulatedPartition, witnessesOf } from "./partition.ts"
 import type { SplitCommandPlan, SplitScenario } from "./scenario.ts"
 
 const STEP_MS = 60
@@ -78,7 +78,7 @@ export class SimulatedSplitCommand {
     const progress = this.#progress.get(partition) ?? new Map<string, SplitProgress>()
     this.#progress.set(partition, progress)
     const { operator, mode } = partition.world
-    return { roster: operator.readCopy().roster, quorum: mode.quorum, progress }
+    return { roster: operator.readCopy().roster, quorum: witnessesOf(mode), progress }
   }
 
   #ask(partition: SimulatedPartition): void {

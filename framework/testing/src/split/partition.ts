@@ -156,3 +156,8 @@ export class SimulatedPartition {
     return { epoch: roster.epoch, roster, applied: Number.MAX_SAFE_INTEGER, durable: Number.MAX_SAFE_INTEGER }
   }
 }
+
+/** Returns how many voters must say the same. A primary speaks alone, however many backups a write needs. */
+export function witnessesOf({ traits, quorum }: ReplicationMode): number {
+  return traits.decides === "votes" ? quorum : 1
+}
