@@ -24,6 +24,8 @@ export function checkSplitRun({ deployment, audit }: SplitRun): CheckReport {
     checkDelivery(audit.ledgers, { letters, dropped: new Set() }, findings)
     for (const group of groups) checkFinalState(group, findings)
     for (const [group, calls] of records) checkCalls(group, calls, audit, findings)
+    if (!deployment.hasSkippedDay)
+      for (const [group, calls] of records) checkIdempotency(group, calls, findings)
   }
   const ledgers = [...(audit?.ledgers.values() ?? [])]
   return {
@@ -75,7 +77,6 @@ function checkCalls(
   findings: Findings,
 ): void {
   const arrived = new Set<unknown>([...audit.ledgers.values()].flatMap(receivedBy))
-  const redeemed = new Map<string, unknown>()
   for (const { id, call, output, tookEffect } of calls) {
     const isReturned = output !== undefined && "returned" in output
     const result = isReturned ? group.plainResultOf(output.returned) : undefined
@@ -89,10 +90,16 @@ function checkCalls(
           `${id} has returned ${String(result)}, and is stamp [${found.join()}]`,
         ])
     }
-    if (!isReturned) continue
-    if (call.member === "pay" && !arrived.has(result))
+    if (isReturned && call.member === "pay" && !arrived.has(result))
       findings.report("an acknowledged payment arrives", [`call ${id} returned ${String(result)}`])
-    if (call.member !== "redeem") continue
+  }
+}
+
+function checkIdempotency(group: SimulatedGroup, calls: ReadonlyArray<CallRecord>, findings: Findings): void {
+  const redeemed = new Map<string, unknown>()
+  for (const { id, call, output } of calls) {
+    if (call.member !== "redeem" || output === undefined || "threw" in output) continue
+    const result = group.plainResultOf(output.returned)
     if ((redeemed.get(call.key) ?? result) !== result)
       findings.report("an idempotency key outlives its deleted actor", [`call ${id} has executed again`])
     redeemed.set(call.key, result)

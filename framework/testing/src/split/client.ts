@@ -73,7 +73,11 @@ export class RoutingClient {
   }
 
   #connect(): PartitionMap {
-    return new PartitionMap({ partitions: this.#group.readPublished(), tags: this.#group.plan.tags })
+    const { plan } = this.#group
+    return new PartitionMap({
+      partitions: this.#group.readPublished(),
+      tags: this.#restarts > 0 ? plan.tags : plan.startsWithTags,
+    })
   }
 
   #clientOf(partition: Partition): SimulatedClient {

@@ -1,4 +1,4 @@
-import type { OutboxChange } from "@lockstep/replication"
+import type { OutboxChange, SplitStage } from "@lockstep/replication"
 import { type CallRecord, SimulatedCaller } from "../cluster/caller.ts"
 import { type Fault, LOG_AND_CLIENT_FAULTS } from "../scenario/faults.ts"
 import { Random } from "../scheduler/random.ts"
@@ -7,12 +7,19 @@ import { Findings } from "../world-checks/findings.ts"
 import { SplitChannels } from "./channels.ts"
 import { RoutingClient } from "./client.ts"
 import { SimulatedGroup } from "./group.ts"
+import { SplitListings } from "./listing.ts"
 import { SimulatedSplitCommand } from "./operator.ts"
 import type { SimulatedPartition, SplittingMode } from "./partition.ts"
 import type { GroupPlan, SplitCommandPlan, SplitIncident, SplitScenario } from "./scenario.ts"
+import { SplitSubscriptions } from "./subscriptions.ts"
 import { GROUPS } from "./workload.ts"
 
-const CALLERS_PER_CLIENT = 2
+/** The number of steady callers of each group. */
+const CALLERS = [4, 2]
+const AIM_MEAN_MS = 30
+/** The life of an additional caller. */
+const RUSH_MS = 80
+const DAY_MS = 24 * 3_600_000
 const LINK_POLL_MS = 100
 
 /** Two linked groups with their callers and operators, during the faults. */
@@ -25,10 +32,16 @@ export class SplitDeployment {
   readonly records = new Map<SimulatedGroup, Array<CallRecord>>()
   /** Every run of the operator's command so far. */
   readonly commands: Array<SimulatedSplitCommand> = []
+  readonly readers:
+    | { readonly subscriptions: SplitSubscriptions; readonly listings: SplitListings }
+    | undefined
+  hasSkippedDay = false
   readonly #mode: SplittingMode
   readonly #random: Random
   readonly #channels: SplitChannels
   readonly #callers: Array<SimulatedCaller> = []
+  /** The faults and chores that wait for the next stage of a split. */
+  readonly #aimed: Array<() => void> = []
 
   constructor(world: World<SplitScenario>, mode: SplittingMode) {
     const { seed, groups, incidents } = world.scenario
@@ -52,6 +65,18 @@ export class SplitDeployment {
         toChannels: (from, output) => this.#channels.carryOut(from, output, this.groups),
       })
     })
+    for (const group of this.groups) {
+      this.clients.set(
+        group,
+        Array.from({ length: world.scenario.clients }, (_, index) => new RoutingClient(group, index)),
+      )
+      this.records.set(group, [])
+    }
+    const shop = world.scenario.hasReaders ? this.groups[0] : undefined
+    this.readers = shop && {
+      subscriptions: new SplitSubscriptions(world, shop),
+      listings: new SplitListings(world, shop, this.records.get(shop) ?? [], this.findings),
+    }
   }
 
   /** The partitions of both groups that own actors. */
@@ -60,17 +85,19 @@ export class SplitDeployment {
   }
 
   start(): void {
-    const hasPrimaries = this.groups.some(({ mode }) => mode.traits.decides === "primary")
     for (const group of this.groups) {
       this.#link(group)
       group.start()
-      if (!hasPrimaries) this.#startCallers(group)
     }
-    if (hasPrimaries) this.#startOnceLinked()
-    else this.#scheduleIncidents()
+    if (this.groups.some(({ mode }) => mode.traits.decides === "primary")) this.#startOnceLinked()
+    else this.#startUsers()
   }
 
   inject(fault: Fault): void {
+    this.#nowOrAimed(() => this.#strike(fault))
+  }
+
+  #strike(fault: Fault): void {
     const group = this.groups[fault.target % 3 === 0 ? 1 : 0] as SimulatedGroup // there are two
     const [target, { kind }] = [Math.floor(fault.target / 3), fault]
     const client = target % this.world.scenario.clients
@@ -99,9 +126,17 @@ export class SplitDeployment {
       plan,
       random: this.#random.fork("operator"),
       checkpointRequest: this.#mode.checkpointRequest,
+      onStage: (stage) => this.#enter(stage, group),
       onDone: (partitions) => {
+        if (this.world.healedAtMs > 0) return
         if (plan.next !== undefined && partitions === plan.partitions)
           this.split(group, { ...plan, partitions: plan.next, next: undefined })
+        else if (
+          partitions < plan.partitions &&
+          plan.partitions % partitions === 0 &&
+          this.#random.chance(0.5)
+        )
+          this.split(group, { ...plan, holdMsMax: 4 * plan.holdMsMax })
       },
     })
     this.commands.push(command)
@@ -124,41 +159,72 @@ export class SplitDeployment {
         live.some(({ status, outbox }) => status === undefined || (outbox?.settings.revision ?? 2) < 2),
       )
       for (const group of unlinked) this.#link(group)
-      if (unlinked.length > 0) return this.#startOnceLinked()
-      for (const group of this.groups) this.#startCallers(group)
-      this.#scheduleIncidents()
+      if (unlinked.length > 0) this.#startOnceLinked()
+      else this.#startUsers()
     })
   }
 
-  #scheduleIncidents(): void {
+  #startUsers(): void {
     const { scenario, schedule } = this.world
+    const thinkMs = (scenario.durationMs * CALLERS.reduce((sum, count) => sum + count)) / scenario.operations
+    for (const [index, group] of this.groups.entries())
+      for (let left = CALLERS[index] ?? 0; left > 0; left--) this.#startCaller(group, thinkMs)
+    this.readers?.subscriptions.start()
+    this.readers?.listings.start()
     for (const incident of scenario.incidents)
       if (schedule.nowMs + incident.atMs < scenario.durationMs)
-        schedule.after(incident.atMs, incident.kind, () => this.#carryOut(incident))
+        schedule.after(incident.atMs, incident.kind, () =>
+          incident.kind === "split"
+            ? this.#carryOut(incident)
+            : this.#nowOrAimed(() => this.#carryOut(incident)),
+        )
   }
 
-  #startCallers(group: SimulatedGroup): void {
-    const { scenario, schedule } = this.world
-    const clients = Array.from({ length: scenario.clients }, (_, index) => new RoutingClient(group, index))
-    const records: Array<CallRecord> = []
-    const share = group === this.groups[0] ? 0.7 : 0.3
-    this.clients.set(group, clients)
-    this.records.set(group, records)
-    for (const [i, client] of clients.entries())
-      for (let j = 0; j < CALLERS_PER_CLIENT; j++) {
-        const caller = new SimulatedCaller({
-          name: `${group.name} c${i}.${j}`,
-          client,
-          workload: group.workload,
-          schedule,
-          random: this.#random.fork("caller"),
-          thinkMs:
-            (scenario.durationMs * clients.length * CALLERS_PER_CLIENT) / (share * scenario.operations),
-          onRecord: (record) => records.push(record),
-        })
-        this.#callers.push(caller)
-        caller.start()
-      }
+  /** The moments of a split are short, so some faults and calls are aimed at them. */
+  #enter(stage: SplitStage, group: SimulatedGroup): void {
+    const { schedule, healedAtMs } = this.world
+    if (healedAtMs > 0 || stage === "reading" || stage === "preparing") return
+    if (stage === "starting" && this.world.scenario.skipsDay && !this.hasSkippedDay) this.#skipDay()
+    for (const action of this.#aimed.splice(0, this.#random.integer(0, 3)))
+      schedule.after(
+        this.#random.exponential(AIM_MEAN_MS),
+        "an aimed event",
+        () => this.world.healedAtMs === 0 && action(),
+      )
+    if (stage === "pruning" || this.#random.chance(0.5)) return
+    const caller = this.#startCaller(
+      stage === "holding" ? this.#random.pick(this.groups) : group,
+      RUSH_MS / 4,
+    )
+    schedule.after(RUSH_MS, "a rush ends", () => caller.stop())
+  }
+
+  #skipDay(): void {
+    this.hasSkippedDay = true
+    this.world.count("split: a day passes")
+    for (const { world } of this.groups.flatMap(({ partitions }) => partitions)) world.log.jump(DAY_MS)
+  }
+
+  #nowOrAimed(action: () => void): void {
+    const isAimed =
+      this.commands.some(({ isRunning }) => isRunning) && this.#random.chance(this.world.scenario.aimedRate)
+    if (isAimed) this.#aimed.push(action)
+    else action()
+  }
+
+  #startCaller(group: SimulatedGroup, thinkMs: number): SimulatedCaller {
+    const caller = new SimulatedCaller({
+      name: `${group.name} caller ${this.#callers.length}`,
+      client: this.#random.pick(this.clients.get(group) ?? []),
+      workload: group.workload,
+      schedule: this.world.schedule,
+      random: this.#random.fork("caller"),
+      thinkMs,
+      onRecord: (record) => this.records.get(group)?.push(record),
+    })
+    this.#callers.push(caller)
+    caller.start()
+    return caller
   }
 
   #carryOut(incident: SplitIncident): void {

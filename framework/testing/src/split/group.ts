@@ -79,7 +79,7 @@ export class SimulatedGroup {
 
   /** The link by which another group knows this one at the start. */
   get link(): Link {
-    const [{ created, tags }, classes] = [this.plan, [...definitionsOf(this.workload).keys()]]
+    const [{ created, startsWithTags: tags }, classes] = [this.plan, [...definitionsOf(this.workload).keys()]]
     return {
       group: this.name,
       partitions: created,
@@ -161,7 +161,9 @@ export class SimulatedGroup {
   rollOut(remaining = this.#random.shuffle(this.machines)): void {
     const [{ schedule }, [next, ...rest]] = [this.#root, remaining]
     this.isRollingOut = true
-    const isCalm = schedule.nowMs > this.#calmFromMs && this.faulty.every(({ isLiar }) => isLiar)
+    const isCalm =
+      schedule.nowMs > this.#calmFromMs &&
+      this.faulty.filter(({ isLiar }) => !isLiar).length < this.plan.each.faults
     if (!isCalm || !this.machines.every(({ isReady, isLiar }) => isReady || isLiar))
       return schedule.after(SUPERVISOR_POLL_MS, "a supervisor looks", () => this.rollOut(remaining))
     this.isRollingOut = next !== undefined
@@ -184,6 +186,7 @@ export class SimulatedGroup {
       plan: this.plan,
       world: this.#root,
       random: this.#random.fork(`machine ${index}`),
+      stepMs: this.#random.pick([1, 10, this.plan.stepMsMax, this.plan.stepMsMax]),
       readPublished: () => this.readPublished(),
       injectEverywhere: (fault) => {
         for (const { world } of this.partitions) world.inject(fault)

@@ -35,6 +35,7 @@ export interface HostProcess {
   /** By partition. */
   readonly hosts: ReadonlyArray<DividingHost>
   readonly isRunning: boolean
+  readonly isLiar: boolean
   /** The count in the operator's last question. */
   readonly requested: Partitioning | undefined
   /** The mean delay before each step of a division. */
@@ -279,17 +280,27 @@ export class DividingHost {
     this.#recordedEpoch = Math.max(this.#recordedEpoch, share.handover.roster.epoch)
   }
 
+  /** A child starts empty once the machine knows of it, unless a parent here may still derive it. */
   #mayOpen(): boolean {
     const { machine, partition } = this
     if (this.disk.checkpointSeq > 0 || partition < machine.readPublished()) return true
-    return machine.hosts.some((host) => {
-      const { decision, phase } =
-        (host.partition < partition ? host.status?.split?.().state : undefined) ?? {}
-      const isPruning = phase?._tag !== "Divided" || phase.prunedSteps > 0
-      const isParent =
-        decision !== undefined && partition < decision.to && partition % decision.from === host.partition
-      return isParent && isPruning
+    const views = machine.hosts.flatMap((host) => {
+      const view = host.status?.split?.()
+      return view === undefined ? [] : { parent: host.partition, view }
     })
+    const mayDerive = views.some(
+      ({
+        parent,
+        view: {
+          partitions,
+          state: { phase },
+        },
+      }) => {
+        const from = phase._tag === "Divided" && phase.prunedSteps === 0 ? phase.attempt.from : partitions
+        return partition >= from && partition % from === parent
+      },
+    )
+    return !mayDerive && views.some(({ view }) => partition < view.partitions)
   }
 
   #hostOf(partition: Partition): DividingHost {

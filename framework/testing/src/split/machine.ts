@@ -10,7 +10,7 @@ const REREAD_MEAN_MS = 300
 /** The time limits of a graceful shutdown, as a manifest sets them by default. */
 const SHUTDOWN = { drainMs: 10_000, killAfterMs: 30_000 }
 
-interface MachineOptions extends Pick<HostProcess, "index" | "plan" | "random" | "readPublished"> {
+interface MachineOptions extends Pick<HostProcess, "index" | "plan" | "random" | "readPublished" | "stepMs"> {
   readonly world: World
   /** Injects a fault into this machine's replica of every partition. */
   readonly injectEverywhere: (fault: Fault) => void
@@ -38,7 +38,7 @@ export class SimulatedMachine implements HostProcess {
     this.plan = options.plan
     this.random = options.random
     this.readPublished = options.readPublished
-    this.stepMs = options.random.pick([1, 1, 10, 150])
+    this.stepMs = options.stepMs
   }
 
   get isRunning(): boolean {

@@ -63,7 +63,7 @@ export class SplitMonitor implements HostObserver {
   }
 
   onView(host: DividingHost, { isCommitted, state: { decision, phase } }: SplitView): void {
-    if (!isCommitted || decision === undefined || this.#isLiar(host)) return
+    if (!isCommitted || decision === undefined || host.machine.isLiar) return
     const { number, from, to } = decision
     if (this.#agree("an attempt is split everywhere or nowhere", `attempt ${number}`, `${from} to ${to}`))
       host.world.count(`split: ${to > from ? `from ${from} to ${to}` : "cancelled"}`)
@@ -82,7 +82,7 @@ export class SplitMonitor implements HostObserver {
   }
 
   onStored(host: DividingHost): void {
-    const row = this.#isLiar(host) ? undefined : host.disk.read(SPLIT_ROW_ID)
+    const row = host.machine.isLiar ? undefined : host.disk.read(SPLIT_ROW_ID)
     // A restarted replica has verified its rows, but a replica of another build may have rotten ones.
     if (row === undefined || host.status?.split === undefined) return
     const { phase, partitions = this.#options.group.plan.created } = decodeSplitState(row)
@@ -146,10 +146,6 @@ export class SplitMonitor implements HostObserver {
 
   #ownerOf(actor: ActorName, partitions: number): Partition {
     return partitionOf(actor, { partitions, tags: this.#options.group.plan.tags })
-  }
-
-  #isLiar({ machine }: DividingHost): boolean {
-    return machine.plan.liars.includes(machine.index)
   }
 
   #report(rule: string, detail: string): void {

@@ -5,6 +5,7 @@ import {
   SplitOperator,
   type SplitPartitionView,
   type SplitProgress,
+  type SplitStage,
   type SplitStep,
 } from "@lockstep/replication"
 import type { Random } from "../scheduler/random.ts"
@@ -24,6 +25,7 @@ interface ShellOptions {
   readonly plan: SplitCommandPlan
   readonly random: Random
   readonly checkpointRequest: Uint8Array | undefined
+  readonly onStage: (stage: SplitStage) => void
   readonly onDone: (partitions: number) => void
 }
 
@@ -56,7 +58,7 @@ export class SimulatedSplitCommand {
   }
 
   #step(): void {
-    const { root, group, onDone } = this.#options
+    const { root, group, onStage, onDone } = this.#options
     if (!this.isRunning)
       return root.count(
         `split: the operator is killed while ${this.last?._tag === "Wait" ? this.last.stage : "reading"}`,
@@ -66,8 +68,10 @@ export class SimulatedSplitCommand {
       partitionAt: (address: PartitionAddress) => this.#viewOf(this.#partitionAt(address)),
       isGone: () => false,
     }
-    const step = (this.last = this.#operator.step(world, root.schedule.nowMs))
+    const [before, step] = [this.last, this.#operator.step(world, root.schedule.nowMs)]
+    this.last = step
     if (step._tag === "Done") return onDone(step.partitions)
+    if (before?._tag === "Wait" && before.stage !== step.stage) onStage(step.stage)
     for (const action of step.actions) this.#carryOut(action)
     for (const partition of this.#progress.keys()) this.#ask(partition)
     root.schedule.after(STEP_MS, "the split goes on", () => this.#step())

@@ -19,6 +19,7 @@ import type { ModeSpecificRunHooks } from "../simulator/mode.ts"
 import { Simulation } from "../simulator/simulation.ts"
 import type { World } from "../simulator/world.ts"
 import type { Workload } from "../workloads/workload.ts"
+import { SplitEventService } from "./event-service.ts"
 import { DividingHost, type HostObserver, type PartitionWorld } from "./host.ts"
 import type { SimulatedMachine } from "./machine.ts"
 import type { GroupPlan } from "./scenario.ts"
@@ -67,13 +68,12 @@ export class SimulatedPartition {
   /** By machine. */
   readonly hosts: ReadonlyArray<DividingHost>
   readonly mover: SimulatedMover<DividingHost>
+  readonly events = new SplitEventService()
   hasLog: boolean
-  readonly #machines: ReadonlyArray<SimulatedMachine>
 
   constructor({ root, address, plan, mode, machines, observer, toChannels }: PartitionOptions) {
     this.address = address
     this.name = formatAddress(address)
-    this.#machines = machines
     this.hasLog = address.partition < plan.created
     this.hosts = machines.map((machine) => new DividingHost(machine, () => this.world, observer))
     for (const host of this.hosts) machines[host.machine.index]?.hosts.push(host)
@@ -84,7 +84,7 @@ export class SimulatedPartition {
       durationMs,
       network,
       clients: clients + 1,
-      place: { ...address, partitions: plan.created, tags: plan.tags, logId: this.name },
+      place: { ...address, partitions: plan.created, tags: plan.startsWithTags, logId: this.name },
       pool: {
         zones: machines.length,
         voters: machines.length - plan.each.spares,
@@ -101,11 +101,20 @@ export class SimulatedPartition {
       idPrefixOf: (client) => `${client === "c0" ? LIMITED_CALLER : "other"}--${CLIENT_CAPABILITY_MARKS}`,
       wrapHooks: (hooks, index) => {
         const host = this.hosts[index] as DividingHost // each machine has one
-        return { ...host.wrap(hooks), toChannels: (output) => toChannels(host, output) }
+        const dividing = host.wrap(hooks)
+        return {
+          ...dividing,
+          step: (protocol, input, now) => {
+            const outputs = dividing.step(protocol, input, now)
+            this.events.afterStep(host, protocol)
+            return outputs
+          },
+          toChannels: (output) => toChannels(host, output),
+        }
       },
     }) as SimulatedPartition["world"] // it has `scenario`
     this.mover = new SimulatedMover(this.world, this.hosts, {
-      answerOf: (host) => (this.correctHosts.includes(host) ? host.moveProgress : this.#lieAboutMove()),
+      answerOf: (host) => (host.machine.isLiar ? this.#lieAboutMove() : host.moveProgress),
       onDropped: () => undefined,
     })
   }
@@ -116,7 +125,7 @@ export class SimulatedPartition {
 
   /** The hosts of the machines that do not lie. */
   get correctHosts(): ReadonlyArray<DividingHost> {
-    return this.hosts.filter((_, index) => this.#machines[index]?.isLiar === false)
+    return this.hosts.filter(({ machine }) => !machine.isLiar)
   }
 
   /** The status of the most advanced correct replica that executes. */

@@ -17,6 +17,12 @@ export interface SplitScenario<Of extends Scenario = Scenario> extends Scenario 
   readonly incidents: ReadonlyArray<SplitIncident>
   /** The share of an operator's writes that arrive late, or once more. */
   readonly lateRate: number
+  /** The share of the faults and chores that wait until an operator enters the next stage of a split. */
+  readonly aimedRate: number
+  /** Whether the shop has subscribers, and a caller that lists its keys. */
+  readonly hasReaders: boolean
+  /** Whether the logs' clocks skip a day while a partition is divided, so that idempotency keys expire. */
+  readonly skipsDay: boolean
 }
 
 export interface GroupPlan<Of extends Scenario = Scenario> {
@@ -26,9 +32,13 @@ export interface GroupPlan<Of extends Scenario = Scenario> {
   readonly created: number
   readonly wanted: number
   readonly tags: boolean
+  /** A group with one partition can turn tags on after its replicas have started. */
+  readonly startsWithTags: boolean
   /** Whether a machine hosts only the partitions whose rosters list it. */
   readonly isPlaced: boolean
   readonly isRateLimited: boolean
+  /** The mean delay before each step of a division, on the slowest machines. */
+  readonly stepMsMax: number
   /** The indexes of the machines that are faulty throughout. They also lie to the operator. */
   readonly liars: ReadonlyArray<number>
 }
@@ -86,12 +96,15 @@ export function generateSplitScenario<Of extends Scenario>(
   const groups = growths.map((growth, group) => {
     const spares = random.pick([0, 0, 0, 1, 3])
     const { hasRollout, ...traits } = traitsOf({ ...common, ...generateStorage(random), spares }, random)
+    const tags = random.chance(0.2)
     const plan: GroupPlan<Of> = {
       ...traits,
       created: growth[0] ?? 1,
       wanted: growth.at(-1) ?? 1,
-      tags: random.chance(0.2),
+      tags,
+      startsWithTags: tags && (growth[0] !== 1 || random.chance(0.5)),
       isPlaced: spares > 1 || (spares > 0 && (hasRollout || random.chance(0.5))),
+      stepMsMax: random.pick([1, 30, 30, 300]),
       isRateLimited: random.chance(0.15),
     }
     const rollouts = hasRollout ? [{ kind: "rollout" as const, atMs: random.integer(0, durationMs / 2) }] : []
@@ -100,12 +113,15 @@ export function generateSplitScenario<Of extends Scenario>(
   })
   return {
     ...common,
-    operations: operations ?? random.integer(15, 45),
+    operations: operations ?? random.integer(10, 35),
     events: generateFaults(durationMs, random),
     groups: groups.map(({ plan }) => plan),
     limits: generateLimits(random),
     incidents: groups.flatMap(({ incidents }) => incidents).toSorted((a, b) => a.atMs - b.atMs),
     lateRate: random.pick([0, 0.1, 0.3]),
+    aimedRate: random.pick([0, 0.5, 1]),
+    hasReaders: random.chance(0.3),
+    skipsDay: random.chance(0.1),
   }
 }
 
@@ -113,6 +129,7 @@ export function* smallerSplitScenariosOf<Of extends Scenario>(
   scenario: SplitScenario<Of>,
 ): Generator<SplitScenario<Of>> {
   yield* shrinkByRemovingChunks(scenario.incidents, (incidents) => ({ ...scenario, incidents }))
+  if (scenario.hasReaders) yield { ...scenario, hasReaders: false }
   if (scenario.lateRate > 0) yield { ...scenario, lateRate: 0 }
   for (const [index, plan] of scenario.groups.entries())
     if (plan.wanted > plan.created)
@@ -168,7 +185,7 @@ function generateSplits(
     atMs: random.integer(0, index === 0 ? durationMs / 4 : durationMs),
     partitions: index === 0 ? partitions : random.pick(counts),
     next,
-    holdMsMax: random.pick([0, random.exponential(500), 5000, 5000]),
+    holdMsMax: random.pick([random.exponential(100), random.exponential(1000), 5000, 5000]),
     graceMs: random.pick([0, 0, 300]),
     lifeMs: random.chance(0.3) ? random.exponential(1000) : EFFECTIVELY_UNLIMITED,
   }))

@@ -1,5 +1,5 @@
 import { encodeIntoSharedBuffer } from "@lockstep/core"
-import { DEFAULT_MESSAGING_LIMITS } from "@lockstep/replication"
+import { CursorExpired, DEFAULT_MESSAGING_LIMITS } from "@lockstep/replication"
 import { checkConvergence } from "../checkers/convergence.ts"
 import { EFFECTIVELY_UNLIMITED } from "../scheduler/random.ts"
 import type { Ledger } from "../workloads/accounts.ts"
@@ -55,6 +55,10 @@ export class SplitSettlement {
       this.until("an operator lifts the limits and pauses", () => this.#liftLimits()) &&
       this.until("every move and rollout ends", () => groups.flatMap(unfinishedChangesOf))
     const audit = isSplit && this.#awaitCallers() && this.#awaitDelivery() ? this.#audit() : undefined
+    if (audit !== undefined)
+      this.until("a subscriber reads every event once, in order, and no other", () =>
+        this.#misreadEvents(audit),
+      )
     this.until("correct replicas converge", () => this.#deployment.live.flatMap(differencesIn))
     return audit
   }
@@ -140,13 +144,34 @@ export class SplitSettlement {
   #awaitCallers(): boolean {
     const clients = [...this.#deployment.clients.values()].flat()
     return this.until("every call ends after the faults", () =>
-      clients.flatMap(({ id, isBusy }) => (isBusy ? `client ${id} waits` : [])),
+      [...clients, this.#deployment.readers?.listings].flatMap((one, i) =>
+        one?.isBusy === true ? `client ${i} waits` : [],
+      ),
     )
   }
 
   #awaitDelivery(): boolean {
     return this.until("after the faults, everything is delivered and trimmed", () =>
       this.#deployment.live.flatMap(undeliveredWorkOf),
+    )
+  }
+
+  /** If events are trimmed, a subscriber may begin late, or end because it was too slow. */
+  #misreadEvents({ ledgers }: SplitAudit): ReadonlyArray<string> {
+    const { readers, world } = this.#deployment
+    const trims = world.scenario.limits.eventBytes < DEFAULT_MESSAGING_LIMITS.eventBytes
+    return (readers?.subscriptions.models ?? []).flatMap(({ accounts, events, error }) =>
+      accounts.flatMap((account) => {
+        const [emitted, read] = [
+          ledgers.get(addressOf(account))?.emitted.join() ?? "",
+          events.get(account.key)?.join() ?? "",
+        ]
+        const isExpired = trims && error instanceof CursorExpired
+        const isRight = isExpired
+          ? emitted.includes(read)
+          : error === undefined && (trims ? emitted.endsWith(read) : emitted === read)
+        return isRight ? [] : `${account.key}: ${error?.message ?? ""} emitted ${emitted}; read ${read}`
+      }),
     )
   }
 
