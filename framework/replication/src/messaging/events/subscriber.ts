@@ -184,11 +184,11 @@ export class EventSubscriber {
 
   /** The events from before a split are in the parent and in each child. Only the actor's owner delivers them. */
   #takeFrom(partition: number): ActorEvent | undefined {
-    const [{ type }, { logIds, tags, hasSplit }] = [this.#options, this.#known]
     for (;;) {
       const next = this.#readers[partition]?.reader.take()
-      if (next === undefined || hasSplit !== true) return next
-      if (partitionOf({ type, key: next.key }, { partitions: logIds.length, tags }) === partition) return next
+      if (next === undefined || this.#known.hasSplit !== true) return next
+      const partitioning = { partitions: this.#readers.length, tags: this.#known.tags }
+      if (partitionOf({ type: this.#options.type, key: next.key }, partitioning) === partition) return next
     }
   }
 
