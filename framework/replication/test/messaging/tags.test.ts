@@ -22,9 +22,9 @@ it.for([
 it("a group with tags refuses the subscribers that do not route by them", () => {
   const partition = Partition(0)
   const ownership = Ownership.of(partition, { partitions: 2, tags: true })
-  const options = { partition, logId: "", definitions: defineActors([Agent]), ownership }
+  const options = { partition, logId: "", definitions: defineActors([Agent]) }
   const refusals = ["crq00-e", "crqhm-e"].map((id) =>
-    refusalOf({ client: ClientId(id), type: "Agent" }, options),
+    refusalOf({ client: ClientId(id), type: "Agent" }, options, { split: { ownership, isCommitted: true } }),
   )
   expect(refusals).toMatchObject([{ _tag: "Forbidden" }, undefined])
 })

@@ -8,13 +8,12 @@ import {
 } from "@lockstep/core"
 import {
   type Connection,
+  extendGroup,
   type GroupDescriptor,
   logIdentityOf,
   LogUnavailable,
   messageSignerForLog,
   readRosterFromStreamMetadata,
-  readStreamState,
-  streamName,
 } from "@lockstep/nats"
 import {
   decodeEventReply,
@@ -47,12 +46,12 @@ export class NatsEventSource implements EventSource {
   readonly client: ClientId
   readonly deadlineMs: number
   readonly #connection: Connection
-  readonly #group: GroupDescriptor
   readonly #contracts: ReplicaContractPoller
   readonly #logs: Array<PolledLog> = []
   readonly #listeners = new Map<number, EventListener>()
   readonly #refreshing = new Set<Partition>()
-  #known: KnownPartitions
+  /** The group, with the latest known partitions and rosters. */
+  #group: GroupDescriptor
   #isExpanding = false
 
   constructor(
@@ -69,7 +68,6 @@ export class NatsEventSource implements EventSource {
     this.#connection = connection
     this.#group = group
     this.#contracts = options.contracts
-    this.#known = { logIds: group.logIds, rosters: group.rosters, tags: group.tags }
     const fragments = new Fragmenter(REPLY_BYTES_MAX)
     // Both end when the client closes its connection.
     connection.onReconnect(() => this.#broadcast({ _tag: "Reconnected" }))
@@ -85,7 +83,8 @@ export class NatsEventSource implements EventSource {
   }
 
   get known(): KnownPartitions {
-    return this.#known
+    const { logIds, rosters, tags, splits } = this.#group
+    return { logIds, rosters, tags, hasSplit: splits !== undefined }
   }
 
   votesFor(type: string, voters: ReadonlyArray<ReplicaId>): number {
@@ -124,7 +123,7 @@ export class NatsEventSource implements EventSource {
   #logOf(partition: Partition): PolledLog {
     const known = this.#logs[partition]
     if (known !== undefined) return known
-    const identity = logIdentityOf({ ...this.#group, ...this.#known }, partition)
+    const identity = logIdentityOf(this.#group, partition)
     return (this.#logs[partition] = {
       signer: messageSignerForLog(this.#connection.key, identity),
       restores: new RestoreDetector(this.#connection, { ...identity, group: this.#group.group, partition }),
@@ -138,45 +137,42 @@ export class NatsEventSource implements EventSource {
       : undefined
   }
 
-  /** A failure needs no handling, because the subscriber asks again. */
   async #refreshRoster(partition: Partition): Promise<void> {
     if (this.#refreshing.has(partition)) return
     this.#refreshing.add(partition)
     try {
       const roster = await readRosterFromStreamMetadata(this.#connection, { ...this.#group, partition })
-      const { rosters } = this.#known
+      const { rosters } = this.#group
       if (roster.epoch > (rosters[partition]?.epoch ?? 0))
-        this.#known = { ...this.#known, rosters: rosters.with(partition, roster) }
+        this.#group = { ...this.#group, rosters: rosters.with(partition, roster) }
       this.#contracts.follow(partition, roster)
       this.#broadcast({ _tag: "Roster", partition, roster })
     } catch (cause) {
-      if (!(cause instanceof LogUnavailable))
-        for (const listener of this.#listeners.values()) listener.end(cause)
+      this.#fail(cause)
     } finally {
       this.#refreshing.delete(partition)
     }
   }
 
-  /** Reads the new logs themselves, because the count in the group's metadata rises later. The subscriber asks again after a failure. */
+  /** Reads the new logs themselves, because the count in the group's metadata rises later. */
   async #expand({ partitions, tags }: Partitioning): Promise<void> {
-    if (this.#isExpanding || partitions <= (statedCountOf(this.#known) ?? 0)) return
+    if (this.#isExpanding || partitions <= (statedCountOf(this.known) ?? 0)) return
     this.#isExpanding = true
-    const { length } = this.#known.logIds
-    const children = Array.from({ length: partitions - length }, (_, index) => Partition(length + index))
-    const logs = await Promise.all(
-      children.map((child) => readStreamState(this.#connection, streamName(this.#group.group, child))),
-    ).catch(() => undefined)
-    this.#isExpanding = false
-    if (logs === undefined) return
-    for (const [index, { roster }] of logs.entries())
-      this.#contracts.follow(Partition(length + index), roster)
-    this.#known = {
-      logIds: [...this.#known.logIds, ...logs.map(({ logId }) => logId)],
-      rosters: [...this.#known.rosters, ...logs.map(({ roster }) => roster)],
-      tags,
-      hasSplit: true,
+    try {
+      const group = await extendGroup(this.#connection, this.#group, Math.max(partitions, this.#group.partitions))
+      this.#group = { ...group, ...(tags === true && { tags }) }
+      for (const [index, roster] of group.rosters.entries()) this.#contracts.follow(Partition(index), roster)
+      this.#broadcast({ _tag: "Expanded", known: this.known })
+    } catch (cause) {
+      this.#fail(cause)
+    } finally {
+      this.#isExpanding = false
     }
-    this.#broadcast({ _tag: "Expanded", known: this.#known })
+  }
+
+  /** An unavailable log needs no handling, because the subscriber asks again. */
+  #fail(cause: unknown): void {
+    if (!(cause instanceof LogUnavailable)) for (const listener of this.#listeners.values()) listener.end(cause)
   }
 
   #broadcast(input: SubscriberInput): void {

@@ -1,5 +1,5 @@
 import type { ActorDefinition, CallerIdentityMode } from "@lockstep/actor"
-import { type Partition, type ReplicaId, Ownership } from "@lockstep/core"
+import type { Partition, ReplicaId } from "@lockstep/core"
 import { type Connection, type GroupDescriptor, logIdentityOf, signatureVerifierForLog } from "@lockstep/nats"
 import {
   EventServer,
@@ -44,7 +44,6 @@ export class ReplicaEvents {
       logId: identity.logId,
       definitions,
       callers,
-      ownership: Ownership.of(partition, group),
     })
     this.close = connection.subscribe(eventPollSubject(group.group, partition, replica), (_, signed) => {
       // The subscriber repeats a poll that is dropped.

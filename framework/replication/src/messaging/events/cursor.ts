@@ -34,7 +34,7 @@ export interface KnownLogs {
   /** The id of each partition's log. */
   readonly logIds: ReadonlyArray<string>
   readonly tags?: boolean | undefined
-  /** Whether a quorum has said that the group has split. */
+  /** Whether the group has split, according to its metadata or a quorum. */
   readonly hasSplit?: boolean | undefined
 }
 

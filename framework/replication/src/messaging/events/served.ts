@@ -4,7 +4,6 @@ import {
   type ClientId,
   type Partition,
   clientReads,
-  type Ownership,
 } from "@lockstep/core"
 import type { ChannelPosition } from "../../outbox/batch.ts"
 import type { EventLog } from "../../outbox/event-log.ts"
@@ -17,8 +16,6 @@ export interface EventServerOptions {
   readonly logId: string
   readonly definitions: ReadonlyMap<string, ActorDefinition>
   readonly callers?: CallerIdentityMode
-  /** Applies while the replica has no state of splits. */
-  readonly ownership?: Ownership | undefined
 }
 
 /** The state from which a replica serves events, between two steps. */
@@ -43,15 +40,15 @@ export interface EventServerOutput {
 /** Returns the state from which a replica with this status serves events. */
 export function servedEventsOf(status: ReplicaStatus): ServedEvents {
   const { epoch } = status.roster
-  const view = status.messaging?.()
+  const [view, split] = [status.messaging?.(), status.split?.()]
   if (view !== undefined)
     return {
       log: view.outbox.events,
       runs: view.outbox.runs,
       position: view.position,
-      committed: view.committed,
+      committed: split && view.committed, // without it, the replica cannot tell which readers are outdated
       epoch,
-      split: status.split?.(),
+      split,
     }
   // A replica without messaging refuses subscribers, but only if its classes are the ones that count.
   const isCurrent = status.caughtUp && status.build?.executes !== false && status.term?.isPrimary !== false
@@ -76,11 +73,10 @@ export function isOutdated({ partitions = 0 }: Pick<EventPoll, "partitions">, se
 /** Returns undefined if the client may read the events of this class. */
 export function refusalOf(
   { client, type }: Pick<EventPoll, "client" | "type">,
-  options: EventServerOptions,
-  served?: ServedEvents,
+  { definitions, callers }: EventServerOptions,
+  { split }: Pick<ServedEvents, "split">,
 ): Extract<WatchAnswer, { readonly _tag: "UnknownClass" | "Forbidden" }> | undefined {
-  const [{ definitions, callers }, ownership] = [options, served?.split?.ownership ?? options.ownership]
-  const definition = definitions.get(type)
+  const [definition, ownership] = [definitions.get(type), split?.ownership]
   if (definition?.messaging !== true) return { _tag: "UnknownClass" }
   // Such a client could wait for one actor's events in the wrong partition, and its poll does not name the actor.
   if (ownership !== undefined && !clientReads(client, "Moved"))

@@ -11,7 +11,7 @@ interface WatcherOptions {
   readonly partition: Partition
   readonly logId: string
   readonly roster: Roster
-  /** The number of partitions, once a quorum has said that the group has split. */
+  /** The number of partitions, if the group is known to have split. */
   readonly partitions?: number | undefined
   /** Returns a positive number that none of the client's subscriptions has used. */
   readonly nextId: () => number
