@@ -22,7 +22,8 @@ import {
   type WorkflowContext,
 } from "lockstep"
 import { develop } from "lockstep/develop"
-import { connectDynamic } from "lockstep/dynamic"
+import { connectDynamic, type KeyPage } from "lockstep/dynamic"
+import { createGateway } from "lockstep/gateway"
 import { expect, it } from "vitest"
 import { REPLICAS, startClosed } from "../../framework/cli/test/closed.ts"
 import { caughtUp } from "../groups/hosts.ts"
@@ -92,6 +93,11 @@ it.for([
   const listing = client.keys(Meter)[Symbol.asyncIterator]()
   const firstKey = await listing.next()
   const pages = [await dynamic.keys("Meter", { limit: 3 })]
+  // Lockstep 0.1.0 reads the start of a new cursor, and writes only that.
+  const [, start = ""] =
+    /^(0:\d+:k\d+)\W/.exec(Buffer.from(pages[0]?.cursor ?? "", "base64url").toString()) ?? []
+  const cursorOfFirstRelease = Buffer.from(start).toString("base64url")
+  expect((await dynamic.keys("Meter", { cursor: cursorOfFirstRelease })).keys).toHaveLength(13)
   for (const partitions of [2, 4]) {
     await Promise.all([splitGroup({ ...as("operator"), partitions, deadlineMs: 10_000 }), addToAll()])
     await addToAll()
@@ -107,10 +113,9 @@ it.for([
   await expect.poll(collect(late.events(Meter, { after: "oldest" }))).toEqual(KEYS.map(() => "1,2,3,4,5"))
 
   const rest = await Readable.from({ [Symbol.asyncIterator]: () => listing }).toArray()
-  expect([firstKey.value, ...rest].toSorted()).toEqual(KEYS)
+  expect([firstKey.value, ...rest].map(String).toSorted()).toEqual(KEYS)
   pages.push(await idleDynamic.keys("Meter", { cursor: pages.at(-1)?.cursor }))
   expect(pages.flatMap(({ keys }) => keys).toSorted()).toEqual(KEYS)
-  const cursorOfFirstRelease = Buffer.from("0:1:k").toString("base64url")
   await expect(dynamic.keys("Meter", { cursor: cursorOfFirstRelease })).rejects.toThrow(
     "the cursor is not from",
   )
@@ -119,7 +124,7 @@ it.for([
   for (const key of KEYS) {
     const partition = await late.partitionOf(Meter, key)
     expect(await idleDynamic.partitionOf("Meter", key)).toBe(partition)
-    expect(await idle.actor(Meter, key, { reads: mode.traits.reads.at(-1) }).read()).toBe(5)
+    expect(await idle.actor(Meter, key, { reads: mode === voted ? "eventual" : "bounded" }).read()).toBe(5)
     expect(await idle.partitionOf(Meter, key)).toBe(partition)
     expect(await operator.send(key, encode(["read"]))).toMatchObject({ version: 1 })
   }
@@ -134,6 +139,11 @@ class Gate {
     this.isOpen = true
   }
 
+  @Command()
+  close(): void {
+    this.isOpen = false
+  }
+
   @Workflow()
   *pass(context: WorkflowContext): Steps<string> {
     yield* context.until(() => this.isOpen)
@@ -141,14 +151,20 @@ class Gate {
   }
 }
 
-it("the waits for runs move to the child, and go on without queries", async () => {
+it("a gateway's listing and the waits for runs follow a split, and the waits need no queries", async () => {
   await using group = await develop([Gate], { storage: "disk" })
   const { servers } = group
   await using client = await connect({ servers })
   await using idle = await connect({ servers })
   const runs = await Promise.all(KEYS.map((key) => client.actor(Gate, key).pass()))
   const waiting = runs.map((run) => run.result())
+  await using gateway = createGateway({ connect: { servers }, callers: "open" })
+  const list = async (query: string) =>
+    (await (await gateway.fetch(new Request(`http://localhost/actors/Gate?${query}`))).json()) as KeyPage // the route's body
+  await Promise.all(KEYS.map((key) => client.actor(Gate, key).close()))
+  const first = await list("limit=5")
   await splitGroup({ servers, partitions: 2 })
+  expect([...first.keys, ...(await list(`cursor=${first.cursor}`)).keys].toSorted()).toEqual(KEYS)
   const later = runs.map(({ id }) => idle.run(id).result())
   await expect
     .poll(

@@ -64,8 +64,10 @@ export async function readKeyPage(
   return { keys }
 }
 
+/** Lockstep 0.1.0 reads `<partition>:<at>`. It takes the rest for the end of a key, which sorts just after the last. */
 function cursorOf(position: ListingPosition): string {
-  return Buffer.from(position.format()).toString("base64url")
+  const { partition = 0, at = "" } = position.request ?? {}
+  return Buffer.from(`${partition}:${at || "0:"}\0${position.format()}`).toString("base64url")
 }
 
 /** Returns undefined unless the cursor fits the group. A log that it names may belong to a cancelled split. */
@@ -81,14 +83,12 @@ async function positionOf(
     const page = await requestKeys(client, listed, { partition: Partition(0), partitions: 0, at: "" })
     return "keys" in page ? undefined : page.partitions
   }
-  const [, partition, at = ""] = /^(\d{1,9}):(\d{1,4}:.*)?$/s.exec(text) ?? []
-  if (partition === undefined) {
-    const position = ListingPosition.parse(text)
-    const fits = position?.fits(client.partitions) || position?.fits((await splitCount()) ?? 1)
-    return fits ? position : undefined
-  }
+  const position = ListingPosition.parse(text.slice(text.lastIndexOf("\0") + 1))
+  if (position !== undefined)
+    return position.fits(client.partitions) || position.fits((await splitCount()) ?? 1) ? position : undefined
   // A cursor of Lockstep 0.1.0 does not state its count, so it ends with the first split.
+  const [, partition, at = ""] = /^(\d{1,9}):(\d{1,4}:.*)?$/s.exec(text) ?? []
   const { partitions } = client.group
-  if (Number(partition) >= partitions || (await splitCount()) !== undefined) return undefined
+  if (!(Number(partition) < partitions) || (await splitCount()) !== undefined) return undefined
   return ListingPosition.start(partitions, Partition(Number(partition))).after(at)
 }
