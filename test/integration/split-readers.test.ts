@@ -124,7 +124,9 @@ it.for([
   for (const key of KEYS) {
     const partition = await late.partitionOf(Meter, key)
     expect(await idleDynamic.partitionOf("Meter", key)).toBe(partition)
-    expect(await idle.actor(Meter, key, { reads: mode === voted ? "eventual" : "bounded" }).read()).toBe(5)
+    expect(
+      await idle.actor(Meter, key, { reads: mode === voted ? "eventual" : { maxStalenessMs: 1 } }).read(),
+    ).toBe(5)
     expect(await idle.partitionOf(Meter, key)).toBe(partition)
     expect(await operator.send(key, encode(["read"]))).toMatchObject({ version: 1 })
   }
