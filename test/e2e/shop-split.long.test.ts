@@ -17,6 +17,7 @@ import { Wallet } from "../../samples/07-shop/src/wallet.ts"
 const SLOW = { timeout: 120_000, interval: 100 }
 const [PIECES, PRICE_CENTS] = [1000, 700]
 const [SHOPPERS, PRODUCTS] = [names("shopper", 8), names("product", 6)]
+const POOL = [0, 1, 2, 3].map((i) => ({ name: `r${i}`, host: `127.0.0.${i + 1}`, zone: "abcd"[i] }))
 const SAMPLE = new URL("../../samples/07-shop/dist/", import.meta.url)
 
 const stack = new AsyncDisposableStack()
@@ -38,6 +39,7 @@ beforeAll(async () => {
   ]
   manifest = await shop.render({
     group: "shop",
+    replicas: POOL.slice(0, 3),
     env: { PROVIDER_URL: provider.url },
     links,
     groups: groupsWith(1, 1),
@@ -72,7 +74,7 @@ it("the signed shop goes from 1 to 4 to 16 partitions under load, while processe
     stdout: expect.stringContaining("shop: split 1 partition into 4\n"),
     stderr: expect.stringMatching(/Group shop must split\. Calls .* wait about \d/),
   })
-  expect(await project.run("apply", "--timeout", "10")).toMatchObject({
+  expect(await project.run("apply")).toMatchObject({
     code: 4,
     stderr: expect.stringMatching(/works as before.*\n.*reload the servers/),
   })
@@ -88,8 +90,7 @@ it("the signed shop goes from 1 to 4 to 16 partitions under load, while processe
   await expect.poll(async () => (await statusOf("shop")).silent, SLOW).toEqual([])
   await shop.succeed("apply")
 
-  const replicas = [0, 1, 2, 3].map((i) => ({ name: `r${i}`, host: `127.0.0.${i + 1}`, zone: "abcd"[i] }))
-  manifest = await shop.render({ ...manifest, replicas, groups: groupsWith(16, 4, ["r0", "r1", "r2"]) })
+  manifest = await shop.render({ ...manifest, replicas: POOL, groups: groupsWith(16, 4, ["r0", "r1", "r2"]) })
   supervisor.reload()
   supervisor.start()
   using second = project.start("apply")

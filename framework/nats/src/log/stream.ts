@@ -204,6 +204,8 @@ export async function callJetStreamWithRetries<Result>(
       const final =
         cause instanceof PermissionViolationError ||
         (cause instanceof JetStreamApiError && !TRANSIENT_CODES.has(cause.code))
+      // A request's permission is retried, because the servers may be reloading their configuration.
+      const isRefused = final || (cause instanceof Error && cause.cause instanceof PermissionViolationError)
       if (performance.now() > deadlineMs || final || connection.nats.isClosed())
         throw new LogUnavailable(
           connection.nats.getServer(),
@@ -211,8 +213,8 @@ export async function callJetStreamWithRetries<Result>(
           cause instanceof JetStreamApiError && cause.code === NO_CLUSTER
             ? "The NATS cluster must have at least as many servers as the log has copies (log.copies)."
             : "Check the NATS server logs.",
-          final ? "The request was refused." : "The request may have taken effect.",
-          { isRefused: final },
+          isRefused ? "The request was refused." : "The request may have taken effect.",
+          { isRefused },
         )
     }
     await new Promise((resolve) => setTimeout(resolve, ATTEMPT_WAIT_MS))
