@@ -84,6 +84,16 @@ it.for([
   },
 )
 
+it("keeps the old voters' files while children may have to be derived from them", () => {
+  const steps = [true, false].map((keepsChildren) => {
+    const answers = [a, b, c].map(
+      (voter) => [voter, { epoch: 5, applied: 9, durable: 9, keepsChildren }] as const,
+    )
+    return nextMoveStep([a, b, c], viewOf(answers))._tag
+  })
+  expect(steps).toEqual(["Wait", "Reconfigure"])
+})
+
 it("keeps a working voter that has not recorded the latest roster, while one that stays recovers", () => {
   const fit = { epoch: 5, applied: 9, durable: 0 }
   const progress = new Map(Object.entries({ b: fit, c: { ...fit, epoch: 4 }, d: fit }))

@@ -16,6 +16,8 @@ export interface MoveProgress {
   readonly obstacle?: string | undefined
   /** Whether the replica runs another build than the active one. */
   readonly hasOtherBuild?: boolean
+  /** Whether the partition has divided, and its children may still have to be derived from it. */
+  readonly keepsChildren?: boolean
   readonly term?: Pick<TermStatus, "inSync" | "leased" | "offer"> | undefined
 }
 
@@ -58,6 +60,8 @@ export type MoveStep =
   | { readonly _tag: "Done" }
 
 const NO_CHECKPOINT = "too few voters have stored a checkpoint"
+/** The old voters may be those of the children, which they derive from their files of the parent. */
+const KEEPS_CHILDREN = "the partition has split, and its children are not durable yet"
 
 /**
  * Returns the next step that brings a partition to the voters `target`.
@@ -88,6 +92,7 @@ export function nextMoveStep(target: ReadonlyArray<ReplicaId>, view: MoveView): 
 /** Returns a replica's answer to the operator. `recordedEpoch` is the value that {@link hostingOf} gets. */
 export function moveProgressOf(status: ReplicaStatus, recordedEpoch: number): MoveProgress {
   const { roster, applied, durable, term, build } = status
+  const phase = status.split?.().state.phase
   return {
     epoch: Math.min(roster.epoch, recordedEpoch),
     applied,
@@ -95,6 +100,7 @@ export function moveProgressOf(status: ReplicaStatus, recordedEpoch: number): Mo
     roster,
     obstacle: obstacleOf(status),
     hasOtherBuild: build?.executes === false,
+    ...(phase?._tag === "Divided" && phase.prunedSteps === 0 && { keepsChildren: true }),
     term: term && { inSync: term.inSync, leased: term.leased, offer: term.offer },
   }
 }
@@ -165,7 +171,9 @@ function nextVotingStep(target: ReadonlyArray<ReplicaId>, view: MoveView): MoveS
   }
   // One of these voters is correct, so the log has the certificate.
   const witnesses = voters.filter((voter) => (progress.get(voter)?.durable ?? 0) >= since)
-  if (witnesses.length >= mode.quorum) return reconfigure(view, voters, [])
+  const sparing = witnesses.filter((voter) => progress.get(voter)?.keepsChildren !== true)
+  if (witnesses.length >= mode.quorum)
+    return sparing.length >= mode.quorum ? reconfigure(view, voters, []) : wait(KEEPS_CHILDREN)
   // A new roster usually causes a checkpoint by itself.
   return { _tag: view.delay === "long" ? "Checkpoint" : "Wait", why: NO_CHECKPOINT }
 }
@@ -199,6 +207,8 @@ function nextPrimaryStep(target: ReadonlyArray<ReplicaId>, view: MoveView): Move
   const primary = primaryOf(view)
   const inSync = view.progress.get(primary ?? "")?.term?.inSync ?? []
   const [behind, retiring] = [without(target, inSync), without(inSync, target)]
+  if (leaving.length === 0 && view.progress.get(primary ?? "")?.keepsChildren === true)
+    return wait(KEEPS_CHILDREN)
   if (leaving.length === 0)
     return retiring.length === 0
       ? reconfigure(view, voters, [])
