@@ -332,7 +332,9 @@ class Survey {
   /** A child's metadata needs a roster of its parent from before the split, and in the end the last of those. */
   missingLogsOf(counts: Pick<SplitAttempt, "from" | "to">): ReadonlyArray<SplitAction> {
     return this.parentsOf(counts).flatMap(({ address: { partition: parent }, facts }) => {
-      if (facts?.partitions !== (facts?.prunedSteps === undefined ? counts.from : counts.to)) return []
+      // A parent that has divided under other counts has a roster that is not its children's.
+      const from = facts?.prunedSteps === undefined ? facts?.partitions : facts.decision?.from
+      if (facts === undefined || from !== counts.from) return []
       const { roster } = facts
       return this.childrenOf(parent, counts)
         .filter(({ view }) => view === undefined || view.roster.epoch < roster.epoch)
