@@ -22,6 +22,7 @@ export interface Mutant {
     | "service"
     | "moves"
     | "primary-backup-moves"
+    | "splits"
   /** If true, the worlds have rate limits. */
   readonly rateLimited?: true
   /** If true, the worlds have calls that exceed the limit of the watchdog. */

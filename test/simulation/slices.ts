@@ -37,6 +37,10 @@ export const SLICES = {
     quick: { from: 0, count: 6, limits: { mode: "workflows" } },
     long: { from: 6, count: 90, limits: { mode: "workflows" } },
   },
+  splits: {
+    quick: { from: 0, count: 3, limits: { mode: "splits" } },
+    long: { from: 3, count: 20, limits: { mode: "splits" } },
+  },
 } as const satisfies Record<string, { readonly quick: Job; readonly long: Job }>
 
 /** Returns the commands that reproduce each failure. */

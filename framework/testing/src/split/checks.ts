@@ -59,12 +59,14 @@ function checkReplicas({ partitions }: SimulatedGroup, findings: Findings): void
 }
 
 function checkFinalState({ partitions, monitor, plan }: SimulatedGroup, findings: Findings): void {
-  for (const { name, status } of partitions.slice(0, monitor.count)) {
+  for (const { name, index, status, outbox } of partitions.slice(0, monitor.count)) {
     const view = status?.split?.()
     if (view?.partitions !== monitor.count || view.state.phase._tag !== "Open")
       findings.report("an attempt is split everywhere or nowhere", [
         `${name} is ${view?.state.phase._tag} with ${view?.partitions} of ${monitor.count} partitions`,
       ])
+    if ((outbox?.lastNumber ?? 0) < (monitor.inheritedNumbers.get(index) ?? 0))
+      findings.report("a child uses no number of an inherited row again", [name])
     if (plan.isRateLimited && status?.rateLimits?.().length !== 1)
       findings.report("a child inherits the rate limits", [name])
   }

@@ -46,6 +46,17 @@ export class RoutingClient {
     )
   }
 
+  /** Drops all that is sent to this process for some time, so that it repeats its calls. */
+  deafen(durationMs: number): void {
+    for (const { world } of this.#group.partitions)
+      for (const from of ["log", ...world.replicas.map(({ replica }) => replica)]) {
+        world.network.cut(from, `c${this.#index}`)
+        world.schedule.after(durationMs, "a client hears", () =>
+          world.network.restore(from, `c${this.#index}`),
+        )
+      }
+  }
+
   crash(): void {
     this.#restarts++
     this.#map = this.#connect()

@@ -16,10 +16,12 @@ import { GROUPS } from "./workload.ts"
 
 /** The number of steady callers of each group. */
 const CALLERS = [4, 2]
-const AIM_MEAN_MS = 30
+const AIM_MEAN_MS = 60
 /** The life of an additional caller. */
 const RUSH_MS = 80
-const DAY_MS = 24 * 3_600_000
+const DEAF_MEAN_MS = 1000
+/** Longer than the life of an idempotency key. */
+const SKIPPED_MS = 26 * 3_600_000
 const LINK_POLL_MS = 100
 
 /** Two linked groups with their callers and operators, during the faults. */
@@ -42,6 +44,8 @@ export class SplitDeployment {
   readonly #callers: Array<SimulatedCaller> = []
   /** The faults and chores that wait for the next stage of a split. */
   readonly #aimed: Array<() => void> = []
+  /** The writes that are on their way. One may arrive at any later stage of a split, and more than once. */
+  readonly #late: Array<() => void> = []
 
   constructor(world: World<SplitScenario>, mode: SplittingMode) {
     const { seed, groups, incidents } = world.scenario
@@ -115,6 +119,8 @@ export class SplitDeployment {
     this.#channels.heal()
     for (const caller of this.#callers) caller.stop()
     for (const command of this.commands) command.kill()
+    for (const write of this.#late.filter(() => this.#random.chance(0.25)))
+      this.world.schedule.after(0, "a late write", write)
   }
 
   /** Starts the operator's command. */
@@ -126,6 +132,7 @@ export class SplitDeployment {
       plan,
       random: this.#random.fork("operator"),
       checkpointRequest: this.#mode.checkpointRequest,
+      onLate: (write) => this.#late.push(write),
       onStage: (stage) => this.#enter(stage, group),
       onDone: (partitions) => {
         if (this.world.healedAtMs > 0) return
@@ -185,7 +192,8 @@ export class SplitDeployment {
     const { schedule, healedAtMs } = this.world
     if (healedAtMs > 0 || stage === "reading" || stage === "preparing") return
     if (stage === "starting" && this.world.scenario.skipsDay && !this.hasSkippedDay) this.#skipDay()
-    for (const action of this.#aimed.splice(0, this.#random.integer(0, 3)))
+    const late = this.#late.filter(() => this.#random.chance(0.25))
+    for (const action of [...this.#aimed.splice(0, this.#random.integer(0, 3)), ...late])
       schedule.after(
         this.#random.exponential(AIM_MEAN_MS),
         "an aimed event",
@@ -196,13 +204,15 @@ export class SplitDeployment {
       stage === "holding" ? this.#random.pick(this.groups) : group,
       RUSH_MS / 4,
     )
+    if (stage === "holding" && this.#random.chance(0.2))
+      this.#random.pick(this.clients.get(group) ?? []).deafen(this.#random.exponential(DEAF_MEAN_MS))
     schedule.after(RUSH_MS, "a rush ends", () => caller.stop())
   }
 
   #skipDay(): void {
     this.hasSkippedDay = true
     this.world.count("split: a day passes")
-    for (const { world } of this.groups.flatMap(({ partitions }) => partitions)) world.log.jump(DAY_MS)
+    for (const { world } of this.groups.flatMap(({ partitions }) => partitions)) world.log.jump(SKIPPED_MS)
   }
 
   #nowOrAimed(action: () => void): void {
@@ -251,8 +261,8 @@ export class SplitDeployment {
     }
   }
 
-  /** A pause lasts for `delayMs`. Another change arrives that late, and rests on what the operator has read now. */
-  #changeOutbox(partition: SimulatedPartition, kind: "link" | "pause" | "retry", delayMs: number): void {
+  /** A change other than a pause arrives late, and rests on what the operator has read now. */
+  #changeOutbox(partition: SimulatedPartition, kind: "link" | "pause" | "retry", pauseMs: number): void {
     const [{ schedule }, view] = [this.world, partition.status?.messaging?.()]
     // Another build may give an uncommitted letter's number to another message.
     if (view === undefined || view.position > (view.committed ?? 0)) return
@@ -264,10 +274,10 @@ export class SplitDeployment {
     }
     const bytes = partition.entryOf(changes[kind])
     this.world.count(`channels: ${kind}`)
-    if (kind === "pause") partition.append(bytes)
-    schedule.after(delayMs, `an operator: ${kind}`, () => {
-      if (this.world.healedAtMs === 0)
-        partition.append(kind === "pause" ? partition.entryOf({ _tag: "Pause", isPaused: false }) : bytes)
+    if (kind !== "pause") return void this.#late.push(() => partition.append(bytes))
+    partition.append(bytes)
+    schedule.after(pauseMs, "a pause ends", () => {
+      if (this.world.healedAtMs === 0) partition.append(partition.entryOf({ _tag: "Pause", isPaused: false }))
     })
   }
 }

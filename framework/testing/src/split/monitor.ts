@@ -3,10 +3,11 @@ import { digest, type GroupName, Partition, partitionOf } from "@lockstep/core"
 import {
   childrenOf,
   decodeSplitState,
+  formatAddress,
   type Share,
   SPLIT_ROW_ID,
-  type SplitAttempt,
   type SplitView,
+  type TransactionalOutbox,
 } from "@lockstep/replication"
 import type { Findings } from "../world-checks/findings.ts"
 import type { DividingHost, HostObserver } from "./host.ts"
@@ -25,6 +26,7 @@ interface MonitorOptions {
   readonly everyPartition: () => ReadonlyArray<SimulatedPartition>
 }
 
+type Divided = SplitView["state"]["phase"] & { readonly _tag: "Divided" }
 type ActorName = Parameters<typeof partitionOf>[0]
 
 /** Checks the invariants of one group's splits while they happen (decision 43). */
@@ -32,6 +34,8 @@ export class SplitMonitor implements HostObserver {
   readonly #options: MonitorOptions
   /** The number of partitions that the group has reached. */
   count: number
+  /** For each child, the last number that its parent had given to a timer or a message. */
+  readonly inheritedNumbers = new Map<Partition, number>()
   /** The divisions of each partition, in order. A child's first is the one that it comes from, at position 0. */
   readonly #divisions = new Map<
     Partition,
@@ -70,7 +74,7 @@ export class SplitMonitor implements HostObserver {
     if (phase._tag !== "Divided") return
     const [{ partition }, { position }] = [host, phase.handover]
     if (this.#agree("a partition divides once", `attempt ${number} of ${partition}`, `${position}`))
-      this.#onDivided(partition, position, phase.attempt)
+      this.#onDivided(host, phase)
     if (phase.prunedSteps > 0 && this.#agree("", `pruning ${number} of ${partition}`, ""))
       for (const child of childrenOf(partition, phase.attempt)) this.#checkIsStored(child)
   }
@@ -103,23 +107,33 @@ export class SplitMonitor implements HostObserver {
     this.#agree("the children's rows stay frozen until pruning", subject, digest(rows.join()).slice(0, 8))
   }
 
-  #onDivided(parent: Partition, position: number, attempt: SplitAttempt): void {
-    const { to } = attempt
+  #onDivided({ partition: parent, status }: DividingHost, { attempt, handover }: Divided): void {
+    const [{ to, from, group }, { position, timeNs }] = [attempt, handover]
     this.count = Math.max(this.count, to)
     this.#divisions.set(parent, [...(this.#divisions.get(parent) ?? []), { position, to }])
-    for (const child of childrenOf(parent, attempt)) this.#divisions.set(child, [{ position: 0, to }])
-    for (const sender of this.#options.everyPartition()) this.#checkIsDrained(sender, attempt)
+    for (const child of childrenOf(parent, attempt)) {
+      this.#divisions.set(child, [{ position: 0, to }])
+      this.inheritedNumbers.set(child, handover.outbox?.lastNumber ?? 0)
+    }
+    this.#checkIsDrained(status?.messaging?.().outbox, Number(timeNs / 1_000_000n) * 1000)
+    for (const sender of this.#options.everyPartition()) {
+      const outbox = sender.status?.applied === sender.world.log.lastSeq ? sender.outbox : undefined
+      if (outbox?.routes.linkTo(group)?.partitions === from)
+        this.#checkIsDrained(outbox, Number.POSITIVE_INFINITY)
+    }
   }
 
-  #checkIsDrained({ status, world, name, address }: SimulatedPartition, { group, from }: SplitAttempt): void {
-    const outbox = status?.applied === world.log.lastSeq ? status.messaging?.().outbox : undefined
-    if (outbox === undefined || (outbox.routes.linkTo(group)?.partitions ?? 0) > from) return
-    for (const { to, trimmed, last } of outbox.outbound.all())
-      if (trimmed.number < last.number && (to.group === group || address.group === group))
+  /** Checks the batches to and from the group that are older than `beforeUs`. */
+  #checkIsDrained(outbox: TransactionalOutbox | undefined, beforeUs: number): void {
+    if (outbox === undefined) return
+    for (const { to, trimmed } of outbox.outbound.all()) {
+      const { timeUs = Number.POSITIVE_INFINITY } = outbox.outbound.batch(to, trimmed.number + 1) ?? {}
+      if (timeUs < beforeUs && [to.group, outbox.address.group].includes(this.#options.group.name))
         this.#report(
           "no channel holds a batch from the old routing at a division",
-          `${name} keeps batch ${last.number}`,
+          `${formatAddress(outbox.address)} keeps one for ${formatAddress(to)}`,
         )
+    }
   }
 
   /** Judges by the disks. Each faulty machine may have lost its copy, or lied about it. */

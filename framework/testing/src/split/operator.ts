@@ -16,7 +16,6 @@ import { type SimulatedPartition, witnessesOf } from "./partition.ts"
 import type { SplitCommandPlan, SplitScenario } from "./scenario.ts"
 
 const STEP_MS = 60
-const LATE_MEAN_MS = 1500
 
 interface ShellOptions {
   readonly root: World<SplitScenario>
@@ -25,6 +24,8 @@ interface ShellOptions {
   readonly plan: SplitCommandPlan
   readonly random: Random
   readonly checkpointRequest: Uint8Array | undefined
+  /** Takes a write that arrives at some later time. */
+  readonly onLate: (write: () => void) => void
   readonly onStage: (stage: SplitStage) => void
   readonly onDone: (partitions: number) => void
 }
@@ -33,8 +34,6 @@ interface ShellOptions {
 export class SimulatedSplitCommand {
   /** The last decision of the protocol. */
   last: SplitStep | undefined
-  /** The time at which the last write arrives. */
-  settledAtMs = 0
   readonly #options: ShellOptions
   readonly #operator: SplitOperator
   /** The partitions that the operator asks. An answer counts until the next one replaces it. */
@@ -120,7 +119,7 @@ export class SimulatedSplitCommand {
   }
 
   #carryOut(action: SplitAction): void {
-    const { group, checkpointRequest } = this.#options
+    const { root, group, random, checkpointRequest, onLate } = this.#options
     switch (action._tag) {
       case "Append": {
         const to = this.#partitionAt(action.to)
@@ -135,20 +134,20 @@ export class SimulatedSplitCommand {
         return this.#write(child, () => child?.ensureLog(action.roster))
       }
       case "Publish":
-        return this.#write(group.partitions[0], () => group.publish(action.partitions))
+        // Only another run of the command repairs a count that a late write has lowered, so none may outlast the faults.
+        if (root.healedAtMs === 0 && random.chance(root.scenario.lateRate))
+          onLate(() => group.publish(action.partitions))
+        return group.publish(action.partitions)
     }
   }
 
   /** A write may be lost, or arrive late or twice, also after its operator has died. */
   #write(to: SimulatedPartition | undefined, write: () => void): void {
-    const { root, random } = this.#options
+    const { root, random, onLate } = this.#options
     const isLate = root.healedAtMs === 0 && random.chance(root.scenario.lateRate)
+    if (isLate) onLate(write)
     if (!isLate || random.chance(0.5))
       to?.world.network.send(OPERATOR_SOURCE, "log", "split", "connection", write)
-    if (!isLate) return
-    const delayMs = random.exponential(LATE_MEAN_MS)
-    this.settledAtMs = Math.max(this.settledAtMs, root.schedule.nowMs + delayMs)
-    root.schedule.after(delayMs, "an operator's write arrives late", write)
   }
 
   #partitionAt({ group, partition }: PartitionAddress): SimulatedPartition | undefined {

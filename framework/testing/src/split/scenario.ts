@@ -118,7 +118,7 @@ export function generateSplitScenario<Of extends Scenario>(
     groups: groups.map(({ plan }) => plan),
     limits: generateLimits(random),
     incidents: groups.flatMap(({ incidents }) => incidents).toSorted((a, b) => a.atMs - b.atMs),
-    lateRate: random.pick([0, 0.1, 0.3]),
+    lateRate: random.pick([0, 0.1, 0.4]),
     aimedRate: random.pick([0, 0.5, 1]),
     hasReaders: random.chance(0.3),
     skipsDay: random.chance(0.1),

@@ -42,15 +42,10 @@ export class SplitSettlement {
 
   /** Returns undefined if the groups do not come to rest. */
   settle(): SplitAudit | undefined {
-    const { groups, commands, world } = this.#deployment
+    const { groups, world } = this.#deployment
+    world.schedule.run(world.schedule.nowMs + POLL_INTERVAL_MS)
     const isSplit =
       this.until("an operator lifts the limits and pauses", () => this.#liftLimits()) &&
-      // Only another run of the command repairs a count that a late write has lowered.
-      this.until("late writes arrive", () =>
-        commands.some(({ settledAtMs }) => settledAtMs >= world.schedule.nowMs)
-          ? ["a write is on its way"]
-          : [],
-      ) &&
       this.#completeSplits() &&
       this.until("an operator lifts the limits and pauses", () => this.#liftLimits()) &&
       this.until("every move and rollout ends", () => groups.flatMap(unfinishedChangesOf))

@@ -2,7 +2,7 @@ import { type ActorContext, Command, Query } from "@lockstep/actor"
 import type { GroupName } from "@lockstep/core"
 import type { Random } from "../scheduler/random.ts"
 import { Account } from "../workloads/accounts.ts"
-import { type ActorName, BANK, nextCallTo, SHOP } from "../workloads/payments.ts"
+import { type ActorName, addressOf, BANK, nextCallTo, SHOP } from "../workloads/payments.ts"
 import type { WorkloadCall } from "../workloads/workload.ts"
 
 export const GROUPS = [SHOP, BANK] as const
@@ -27,6 +27,13 @@ export class StampedAccount extends Account {
     return this.stampIds.push(id) - 1
   }
 
+  /** The timer fires at once, and its message then waits behind the payments. */
+  @Command()
+  payBehindQueue(self: string, to: string, context: ActorContext): void {
+    this.payOften(self, 16, 0, context)
+    this.payLater(to, 0, context)
+  }
+
   @Query()
   stamps(): ReadonlyArray<string> {
     return this.stampIds
@@ -37,6 +44,17 @@ export class StampedAccount extends Account {
 export function nextCallIn(group: GroupName, random: Random): WorkloadCall {
   const [account, dice] = [random.pick(accountsOf(group)), random.real()]
   if (dice < 0.2) return { key: account.key, member: "stamp", args: [random.bits().toString(36)] }
+  // A few pairs of accounts exchange many payments, so that a change of their order shows.
+  if (dice > 0.8) {
+    const payee = random.pick(ACCOUNTS.filter(({ key }) => key === "{c}"))
+    return { key: random.pick(["{a}", "{b}"]), member: "pay", args: [[addressOf(payee)], ""] }
+  }
+  if (dice > 0.75)
+    return {
+      key: account.key,
+      member: "payBehindQueue",
+      args: [account, random.pick(accountsOf(group))].map(addressOf),
+    }
   if (dice < 0.3 && group === SHOP)
     return {
       type: "Hold",

@@ -49,7 +49,8 @@ function generateGroup(common: Scenario, random: Random): GroupTraits<StateMachi
   const liars = (random.chance(0.7) ? generateLiars(random, "survive", faultModel, faults, 3) : []).map(
     (liar) => (hasRollout ? withTrueAttestations(liar) : liar),
   )
-  const rollout = hasBuilds ? { fromMs: 0, restarts: [] } : undefined
+  // The machines are restarted as a whole. In every other world, their new build has one more class.
+  const rollout = hasBuilds ? { fromMs: 0, restarts: [], widerBuild: 1 + (common.seed % 2) } : undefined
   return {
     each: { ...common, faults, faultModel, liars, dataShards: 0, rollout },
     liars: liars.map(({ replica }) => replica),
