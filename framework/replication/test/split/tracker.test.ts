@@ -75,7 +75,7 @@ describe("a timer whose message waits at the split", () => {
       timer,
     }
     outbox.begin(5)
-    outbox.record({ type: "T", key: staying, hops: 0 }, [send])
+    outbox.record({ type: "T", key: staying, trace: "", hops: 0 }, [send])
     outbox.fireTimers()
     outbox.seal()
     takes(hold(own, 1))
