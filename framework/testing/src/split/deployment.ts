@@ -3,6 +3,7 @@ import { type CallRecord, SimulatedCaller } from "../cluster/caller.ts"
 import { type Fault, LOG_AND_CLIENT_FAULTS } from "../scenario/faults.ts"
 import { Random } from "../scheduler/random.ts"
 import type { World } from "../simulator/world.ts"
+import type { Workload } from "../workloads/workload.ts"
 import { Findings } from "../world-checks/findings.ts"
 import { SplitChannels } from "./channels.ts"
 import { RoutingClient } from "./client.ts"
@@ -12,7 +13,7 @@ import { SimulatedSplitCommand } from "./operator.ts"
 import type { SimulatedPartition, SplittingMode } from "./partition.ts"
 import type { GroupPlan, SplitCommandPlan, SplitIncident, SplitScenario } from "./scenario.ts"
 import { SplitSubscriptions } from "./subscriptions.ts"
-import { GROUPS } from "./workload.ts"
+import { GROUPS, nextQueueingCallIn } from "./workload.ts"
 
 /** The number of steady callers of each group. */
 const CALLERS = [4, 2]
@@ -200,10 +201,11 @@ export class SplitDeployment {
         () => this.world.healedAtMs === 0 && action(),
       )
     if (stage === "pruning" || this.#random.chance(0.5)) return
-    const caller = this.#startCaller(
-      stage === "holding" ? this.#random.pick(this.groups) : group,
-      RUSH_MS / 4,
-    )
+    const target = stage === "holding" ? this.#random.pick(this.groups) : group
+    const caller =
+      stage === "dividing" && this.#random.chance(0.4)
+        ? this.#startCaller(group, RUSH_MS / 2, (random) => nextQueueingCallIn(group.name, random))
+        : this.#startCaller(target, RUSH_MS / 4)
     if (stage === "holding" && this.#random.chance(0.2))
       this.#random.pick(this.clients.get(group) ?? []).deafen(this.#random.exponential(DEAF_MEAN_MS))
     schedule.after(RUSH_MS, "a rush ends", () => caller.stop())
@@ -222,11 +224,11 @@ export class SplitDeployment {
     else action()
   }
 
-  #startCaller(group: SimulatedGroup, thinkMs: number): SimulatedCaller {
+  #startCaller(group: SimulatedGroup, thinkMs: number, next?: Workload["next"]): SimulatedCaller {
     const caller = new SimulatedCaller({
       name: `${group.name} caller ${this.#callers.length}`,
       client: this.#random.pick(this.clients.get(group) ?? []),
-      workload: group.workload,
+      workload: { ...group.workload, ...(next && { next }) },
       schedule: this.world.schedule,
       random: this.#random.fork("caller"),
       thinkMs,

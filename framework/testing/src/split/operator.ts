@@ -16,6 +16,8 @@ import { type SimulatedPartition, witnessesOf } from "./partition.ts"
 import type { SplitCommandPlan, SplitScenario } from "./scenario.ts"
 
 const STEP_MS = 60
+/** Calls that begin with a stage can thus precede its entries. */
+const WRITE_MEAN_MS = 25
 
 interface ShellOptions {
   readonly root: World<SplitScenario>
@@ -147,7 +149,9 @@ export class SimulatedSplitCommand {
     const isLate = root.healedAtMs === 0 && random.chance(root.scenario.lateRate)
     if (isLate) onLate(write)
     if (!isLate || random.chance(0.5))
-      to?.world.network.send(OPERATOR_SOURCE, "log", "split", "connection", write)
+      root.schedule.after(random.exponential(WRITE_MEAN_MS), "an operator writes", () =>
+        to?.world.network.send(OPERATOR_SOURCE, "log", "split", "connection", write),
+      )
   }
 
   #partitionAt({ group, partition }: PartitionAddress): SimulatedPartition | undefined {

@@ -49,12 +49,6 @@ export function nextCallIn(group: GroupName, random: Random): WorkloadCall {
     const payee = random.pick(ACCOUNTS.filter(({ key }) => key === "{c}"))
     return { key: random.pick(["{a}", "{b}"]), member: "pay", args: [[addressOf(payee)], ""] }
   }
-  if (dice > 0.75)
-    return {
-      key: account.key,
-      member: "payBehindQueue",
-      args: [account, random.pick(accountsOf(group))].map(addressOf),
-    }
   if (dice < 0.3 && group === SHOP)
     return {
       type: "Hold",
@@ -64,6 +58,12 @@ export function nextCallIn(group: GroupName, random: Random): WorkloadCall {
       idempotencyKey: "once",
     }
   return nextCallTo(account, ACCOUNTS, random)
+}
+
+/** Generates a call that leaves waiting messages behind, one of them from a timer. */
+export function nextQueueingCallIn(group: GroupName, random: Random): WorkloadCall {
+  const [from, to] = [random.pick(accountsOf(group)), random.pick(accountsOf(group))]
+  return { key: from.key, member: "payBehindQueue", args: [addressOf(from), addressOf(to)] }
 }
 
 export function accountsOf(group: GroupName): ReadonlyArray<ActorName> {
