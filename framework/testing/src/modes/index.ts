@@ -3,6 +3,7 @@ import type { SimulatedMode } from "../simulator/mode.ts"
 import { multiMasterMode } from "./multi-master/mode.ts"
 import { primaryBackupMode } from "./primary-backup/mode.ts"
 import { primaryBackupMovesMode } from "./primary-backup/moves.ts"
+import { primaryBackupSplitsMode } from "./primary-backup/splits/mode.ts"
 import type { Scenario, ScenarioConstraints } from "../scenario/scenario.ts"
 import { linkedGroupsMode } from "./state-machine/linked/mode.ts"
 import { stateMachineMode } from "./state-machine/mode.ts"
@@ -27,6 +28,7 @@ export const SIMULATED_MODES = [
   movesMode,
   primaryBackupMovesMode,
   splitsMode,
+  primaryBackupSplitsMode,
 ] as const satisfies ReadonlyArray<SimulatedMode>
 
 export function simulatedModeOf(kind: string): SimulatedMode {

@@ -127,6 +127,9 @@ export class DividingHost {
 
   /** Adds a divider to each instance of the protocol. */
   wrap(hooks: SimulatedReplicaHooks): SimulatedReplicaHooks {
+    // A whole status after every step would take a tenth of a world's time.
+    let viewOf: ReplicaStatus["split"]
+    let observed: SplitView["state"] | undefined
     return {
       ...hooks,
       isRetired: true,
@@ -134,6 +137,7 @@ export class DividingHost {
         const [options, { disk, machine, partition: parent }] = [hooks.onStart(header), this]
         const rowsPerStep = machine.random.pick([3, EFFECTIVELY_UNLIMITED, EFFECTIVELY_UNLIMITED])
         this.#definitions = options.definitions
+        viewOf = undefined
         this.#divider = new Divider({ parent, source: disk, storedSeq: disk.checkpointSeq, rowsPerStep })
         return options
       },
@@ -145,8 +149,13 @@ export class DividingHost {
         }
         if (input._tag === "Persisted" || input._tag === "Tick") this.divideSoon()
         // With a primary, a step of a split takes effect when its record is committed.
-        const view = this.world.mode.uses.includes("journal") ? protocol.status.split?.() : undefined
-        if (view !== undefined) this.#observer.onView(this, view)
+        const view = this.world.mode.uses.includes("journal")
+          ? (viewOf ??= protocol.status.split)?.()
+          : undefined
+        if (view?.isCommitted === true && view.state !== observed) {
+          observed = view.state
+          this.#observer.onView(this, view)
+        }
         return outputs
       },
       onOutput: (output) => {

@@ -178,9 +178,15 @@ export class Lease {
     return this.#state.rules.replication !== "asynchronous" || this.#hasMajorityInSync
   }
 
-  /** Whether a majority of the voters is in sync, and each has stored the state that this term began with. */
+  /**
+   * Whether every in-sync replica has stored the state that this term began with. They must be a majority of the
+   * voters, and as many as the class wants for a write.
+   */
   get isStartDurable(): boolean {
-    return this.#hasMajorityInSync && this.#heldByInSync >= this.#state.terms.current.start
+    const { rules, terms } = this.#state
+    const { inSync, start } = terms.current
+    const copies = rules.replication === "synchronous" ? rules.inSyncMin : rules.acknowledgements + 1
+    return inSync.length >= copies && this.#hasMajorityInSync && this.#heldByInSync >= start
   }
 
   /**
@@ -267,10 +273,12 @@ export class Lease {
   /** The last position that every replica has persisted that is in sync, or will be once a renewal takes effect. */
   get #heldByInSync(): number {
     const { store, terms, options } = this.#state
-    const backups = [terms.current, ...this.#proposals]
-      .flatMap(({ inSync }) => inSync)
-      .filter(({ replica }) => replica !== options.replica)
-    return Math.min(store.durable, ...backups.map((backup) => durablePositionOf(this.#followers.get(backup))))
+    let position = store.durable
+    for (const { inSync } of [terms.current, ...this.#proposals])
+      for (const member of inSync)
+        if (member.replica !== options.replica)
+          position = Math.min(position, durablePositionOf(this.#followers.get(member)))
+    return position
   }
 
   /** Whether the in-sync set has a majority of the voters, also once a renewal takes effect. */

@@ -166,7 +166,7 @@ export class Primary {
     return this.#lease.margin
   }
 
-  /** Whether the state that this term began with survives the loss of any minority of the voters. */
+  /** Whether the state that this term began with survives the faults that the group tolerates. */
   get isStartDurable(): boolean {
     return this.#isFresh && this.#lease.isStartDurable
   }
