@@ -32,6 +32,7 @@ export class DividingRun implements SplitPartitionRun {
   /** Undefined until a replica has the partition's first roster. */
   #succession: TermObserver | undefined
   #hasLostDisk = false
+  #executing = 0
 
   constructor(world: World<DividingScenario> & PartitionWorld, random: Random, strike: Strike) {
     this.#world = world
@@ -86,9 +87,15 @@ export class DividingRun implements SplitPartitionRun {
       },
       execute: (execution, done) => {
         const mayStick = view?.state.phase._tag === "Held" && this.#world.healedAtMs === 0
-        if (!mayStick || !random.chance(scenario.stuckRate)) return executor.run(execution, done)
-        this.#world.count("split: an execution is stuck")
-        executor.run(execution, (executed) => schedule.after(STUCK_MS, "stuck", () => done(executed)))
+        const isStuck = mayStick && random.chance(scenario.stuckRate)
+        if (isStuck) this.#world.count("split: an execution is stuck")
+        this.#executing++
+        executor.run(execution, (executed) =>
+          schedule.after(isStuck ? STUCK_MS : 0, "an execution ends", () => {
+            this.#executing--
+            done(executed)
+          }),
+        )
       },
     }
   }
@@ -105,6 +112,11 @@ export class DividingRun implements SplitPartitionRun {
 
   allowsFault(): boolean {
     return true
+  }
+
+  /** A command whose caller has given up could otherwise take effect during the audit. */
+  unfinishedWork(): ReadonlyArray<string> {
+    return this.#executing > 0 ? [`${this.#executing} executions run`] : []
   }
 
   mayLeave(machine: number): boolean {
@@ -163,8 +175,9 @@ export class DividingRun implements SplitPartitionRun {
         replicas[primary]?.request({ _tag: "HandOver", to: successor }),
       )
     const lateMs = random.pick([random.exponential(20), random.real() * backupTimeoutMs, 2 * backupTimeoutMs])
+    const share = random.pick([0.5, 1])
     for (const target of replicas.keys())
-      if (target !== primary && random.chance(0.6))
+      if (target !== primary && random.chance(share))
         strikeAfter(0, { kind: "deaf", target, durationMs: lateMs + 20 })
     const kind = random.pick(["crash", "isolate", "aside", "disk-lost", "disk-lost"])
     strikeAfter(lateMs, { kind, target: primary, durationMs: random.pick([0, 1.5 * leaseMs]) })

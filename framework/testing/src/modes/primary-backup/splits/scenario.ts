@@ -1,5 +1,5 @@
 import type { Scenario, ScenarioConstraints } from "../../../scenario/scenario.ts"
-import { Random } from "../../../scheduler/random.ts"
+import { EFFECTIVELY_UNLIMITED, Random } from "../../../scheduler/random.ts"
 import { generateSplitScenario, type GroupTraits, type SplitScenario } from "../../../split/scenario.ts"
 import type { PrimaryBackupScenario, PrimaryBackupSetting } from "../scenario.ts"
 
@@ -54,5 +54,12 @@ function generateGroup(
     maxStalenessMs: 0,
   }
   const rates = { ambushRate: random.pick([0, 0.05, 0.15]), stuckRate: random.chance(0.05) ? 0.3 : 0 }
-  return { each: { ...common, setting, hasMessaging, ...rates }, liars: [], hasRollout: false }
+  // An unclean election needs backups that can continue the log.
+  const keepsLog = setting.replication === "asynchronous" && random.chance(0.6)
+  const truncationMargin = keepsLog ? EFFECTIVELY_UNLIMITED : common.truncationMargin
+  return {
+    each: { ...common, truncationMargin, setting, hasMessaging, ...rates },
+    liars: [],
+    hasRollout: false,
+  }
 }
