@@ -16,6 +16,7 @@ import { type DividingScenario, generateDividingScenario } from "./scenario.ts"
 import { workloadOf } from "./workload.ts"
 
 const KIND = "primary-backup-splits"
+const DAY_MS = 24 * 3_600_000
 
 /** Simulates two primary-backup groups that split while their primaries fail. */
 export const primaryBackupSplitsMode: SimulatedMode<SplitScenario<DividingScenario>, SplitRun> = {
@@ -38,9 +39,11 @@ function createRun(root: World<SplitScenario<DividingScenario>>): SplitRun {
     replication: replicationOf,
     workloadOf: (group) => workloadOf(group, { hasMessaging }),
     createRun: (world, random) =>
-      new DividingRun(world, random, (fault) =>
-        run.deployment.groups.find(({ name }) => name === world.scenario.place.group)?.strike(fault),
-      ),
+      new DividingRun(world, random, {
+        strike: (fault) =>
+          run.deployment.groups.find(({ name }) => name === world.scenario.place.group)?.strike(fault),
+        clock: () => Math.floor(root.schedule.nowMs) + (run.deployment.hasSkippedDay ? DAY_MS : 0),
+      }),
   }
   const run: SplitRun = new SplitRun(root, mode)
   return run

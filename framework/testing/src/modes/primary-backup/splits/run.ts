@@ -17,8 +17,13 @@ import type { DividingScenario } from "./scenario.ts"
 /** Longer than a division waits. */
 const STUCK_MS = 13_000
 
-/** Strikes the machine `target` of the partition's group, if the group tolerates that. */
-type Strike = (fault: Fault) => void
+/** The machines of a partition's group. */
+interface Machines {
+  /** Strikes the machine `target`, if the group tolerates that. */
+  strike(fault: Fault): void
+  /** Reads the wall clock. All machines agree on it, because accounts complain about early timers. */
+  readonly clock: () => number
+}
 
 /** One partition's primaries, the disks that it can spare, and the faults that follow its split records. */
 export class DividingRun implements SplitPartitionRun {
@@ -27,17 +32,17 @@ export class DividingRun implements SplitPartitionRun {
   readonly falseClaims = new Set<string>()
   readonly #world: World<DividingScenario> & PartitionWorld
   readonly #random: Random
-  readonly #strike: Strike
+  readonly #machines: Machines
   readonly #executors: Array<SimulatedExecutor> = []
   /** Undefined until a replica has the partition's first roster. */
   #succession: TermObserver | undefined
   #hasLostDisk = false
   #executing = 0
 
-  constructor(world: World<DividingScenario> & PartitionWorld, random: Random, strike: Strike) {
+  constructor(world: World<DividingScenario> & PartitionWorld, random: Random, machines: Machines) {
     this.#world = world
     this.#random = random.fork("ambush")
-    this.#strike = strike
+    this.#machines = machines
   }
 
   get logSkewMs(): number {
@@ -57,7 +62,7 @@ export class DividingRun implements SplitPartitionRun {
     const { lingering } = scenario.setting
     const classes = definitionsOf(workload)
     const definitions = lingering > 0 ? withMethodsMarkedAsynchronous(classes) : classes
-    const clock = (): number => Math.floor(schedule.nowMs)
+    const { clock } = this.#machines
     const random = new Random(`once ${scenario.seed}/${index}`)
     const executor = new SimulatedExecutor({ schedule, replica, random, timeRate: 1, lingering, clock })
     this.#executors[index] = executor
@@ -167,7 +172,7 @@ export class DividingRun implements SplitPartitionRun {
     const strikeAfter = (delayMs: number, fault: Pick<Fault, "kind" | "target" | "durationMs">): void =>
       schedule.after(delayMs, `${fault.kind} after a split record`, () => {
         if (this.#world.healedAtMs === 0)
-          this.#strike({ ...fault, atMs: schedule.nowMs, amount: random.real() })
+          this.#machines.strike({ ...fault, atMs: schedule.nowMs, amount: random.real() })
       })
     const successor = random.pick(replicas).replica
     if (random.chance(0.15))

@@ -28,7 +28,11 @@ export function generateDividingScenario(
     Object.assign(timed, { atMs: timed.atMs * PACE })
   // A primary's rate limits are its shell's.
   for (const plan of scenario.groups) Object.assign(plan, { isRateLimited: false })
-  return { ...scenario, durationMs: scenario.durationMs * PACE }
+  return {
+    ...scenario,
+    durationMs: scenario.durationMs * PACE,
+    hasReaders: scenario.hasReaders && hasMessaging,
+  }
 }
 
 function generateGroup(

@@ -38,8 +38,8 @@ export function workloadOf(group: GroupName, { hasMessaging }: { readonly hasMes
 }
 
 function nextQuietCallIn(group: GroupName, random: Random): WorkloadCall {
-  const { key } = random.pick(accountsOf(group))
+  const { type, key } = random.pick(accountsOf(group))
   return random.chance(0.6)
     ? { key, member: "stamp", args: [random.bits().toString(36)] }
-    : { key, member: "stamps", args: [] }
+    : { type, key, member: "stamps", args: [] }
 }
