@@ -22,6 +22,7 @@ export interface Mutant {
     | "service"
     | "moves"
     | "primary-backup-moves"
+    | "primary-backup-splits"
     | "splits"
   /** If true, the worlds have rate limits. */
   readonly rateLimited?: true

@@ -8,6 +8,7 @@ import type { Mutant } from "./mutant-list.ts"
 import { MULTI_MASTER_MUTANTS } from "./multi-master-mutants.ts"
 import { PLACEMENT_MUTANTS } from "./placement-mutants.ts"
 import { PRIMARY_BACKUP_MUTANTS } from "./primary-backup-mutants.ts"
+import { PRIMARY_SPLIT_MUTANTS } from "./primary-split-mutants.ts"
 import { RATE_LIMIT_MUTANTS } from "./rate-limit-mutants.ts"
 import { UPGRADE_MUTANTS } from "./upgrade-mutants.ts"
 import { WATCH_MUTANTS } from "./watch-mutants.ts"
@@ -35,6 +36,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   ...CHECKPOINT_MUTANTS,
   ...MEMBERSHIP_MUTANTS,
   ...PLACEMENT_MUTANTS,
+  ...PRIMARY_SPLIT_MUTANTS,
   ...MESSAGING_MUTANTS,
   ...WATCH_MUTANTS,
   ...WORKFLOW_MUTANTS,

@@ -192,7 +192,7 @@ export class PrimarySplits {
   }
 
   #splitHostOf(pruned: Array<ChangedRow>): SplitHost {
-    const { store, logCursor, terms } = this.#state
+    const { store, terms, wallMs } = this.#state
     const prune = (actors: ReadonlyArray<ActorName>): number => {
       for (const { type, key } of actors)
         pruned.push({ type, key, id: actorRowId(type, key), bytes: DELETED_ROW })
@@ -201,7 +201,7 @@ export class PrimarySplits {
     return {
       handOver: () => ({
         position: store.history.last + 1,
-        timeNs: logCursor.timeNs,
+        timeNs: BigInt(Math.floor(wallMs)) * 1_000_000n,
         roster: terms.roster,
         header: new Uint8Array(),
       }),

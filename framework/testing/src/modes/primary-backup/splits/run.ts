@@ -84,7 +84,7 @@ export class DividingRun implements SplitPartitionRun {
         const { status } = protocol
         this.#observe(status, view, isElection ? replica : undefined)
         const hasRecorded = view.state !== before?.state && outputs.some(({ _tag }) => _tag === "Journal")
-        if (hasRecorded && status.term?.isPrimary === true) this.#ambush(index)
+        if (hasRecorded && status.term?.isPrimary === true) this.#ambush(index, view)
         return outputs
       },
       onOutput: (output) => {
@@ -164,10 +164,11 @@ export class DividingRun implements SplitPartitionRun {
   }
 
   /** Random faults hit the moments between a split record and its commit too rarely. */
-  #ambush(primary: number): void {
+  #ambush(primary: number, { state: { phase } }: SplitView): void {
     const { schedule, scenario, replicas } = this.#world
     const random = this.#random
-    if (!random.chance(scenario.ambushRate)) return
+    const isPruning = phase._tag === "Divided" && phase.prunedSteps > 0
+    if (!random.chance(scenario.ambushRate / (isPruning ? 10 : 1))) return
     const { leaseMs, backupTimeoutMs } = scenario.setting.timing
     const strikeAfter = (delayMs: number, fault: Pick<Fault, "kind" | "target" | "durationMs">): void =>
       schedule.after(delayMs, `${fault.kind} after a split record`, () => {
@@ -179,12 +180,15 @@ export class DividingRun implements SplitPartitionRun {
       return schedule.after(0, "a hand-over", () =>
         replicas[primary]?.request({ _tag: "HandOver", to: successor }),
       )
-    const lateMs = random.pick([random.exponential(20), random.real() * backupTimeoutMs, 2 * backupTimeoutMs])
-    const share = random.pick([0.5, 1])
+    // The primary of an asynchronous group may become its only in-sync replica, and then lose its disk.
+    const isAlone = scenario.setting.replication === "asynchronous" && random.chance(0.4)
+    const lateMs = isAlone
+      ? 2 * backupTimeoutMs
+      : random.pick([random.exponential(20), random.real() * 2 * backupTimeoutMs])
     for (const target of replicas.keys())
-      if (target !== primary && random.chance(share))
+      if (target !== primary && (isAlone || random.chance(0.6)))
         strikeAfter(0, { kind: "deaf", target, durationMs: lateMs + 20 })
-    const kind = random.pick(["crash", "isolate", "aside", "disk-lost", "disk-lost"])
+    const kind = isAlone ? "disk-lost" : random.pick(["crash", "isolate", "aside", "disk-lost"])
     strikeAfter(lateMs, { kind, target: primary, durationMs: random.pick([0, 1.5 * leaseMs]) })
   }
 

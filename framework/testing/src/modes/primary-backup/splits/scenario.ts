@@ -57,7 +57,7 @@ function generateGroup(
     hasReader: false,
     maxStalenessMs: 0,
   }
-  const rates = { ambushRate: random.pick([0, 0.05, 0.15]), stuckRate: random.chance(0.05) ? 0.3 : 0 }
+  const rates = { ambushRate: random.pick([0, 0.2, 0.5]), stuckRate: random.chance(0.05) ? 0.3 : 0 }
   // An unclean election needs backups that can continue the log.
   const keepsLog = setting.replication === "asynchronous" && random.chance(0.6)
   const truncationMargin = keepsLog ? EFFECTIVELY_UNLIMITED : common.truncationMargin
