@@ -41,6 +41,10 @@ export const SLICES = {
     quick: { from: 0, count: 3, limits: { mode: "splits" } },
     long: { from: 3, count: 20, limits: { mode: "splits" } },
   },
+  "primary-backup-splits": {
+    quick: { from: 0, count: 3, limits: { mode: "primary-backup-splits" } },
+    long: { from: 3, count: 25, limits: { mode: "primary-backup-splits" } },
+  },
 } as const satisfies Record<string, { readonly quick: Job; readonly long: Job }>
 
 /** Returns the commands that reproduce each failure. */

@@ -23,3 +23,21 @@ it("breaks no rule in the worlds of splits", { timeout: 600_000 }, () => {
   expect(replays(done, long)).toEqual([])
   expect(COVERED.filter((fault) => !(fault in done.totals.faults))).toEqual([])
 })
+
+const COVERED_WITH_PRIMARIES = [
+  "split: from 1 to 2",
+  "split: from 2 to 4",
+  "split: cancelled",
+  "split: operators overlap",
+  "split: a move",
+  "split: a child starts empty",
+  "split: a client follows Moved",
+  "disk-lost",
+]
+
+it("breaks no rule in the worlds of primary-backup-splits", { timeout: 600_000 }, () => {
+  const { long } = SLICES["primary-backup-splits"]
+  const done = runJob(long)
+  expect(replays(done, long)).toEqual([])
+  expect(COVERED_WITH_PRIMARIES.filter((fault) => !(fault in done.totals.faults))).toEqual([])
+})
