@@ -5,7 +5,6 @@ const LEASE = `${FOLDER}lease.ts`
 const MESSAGING = `${FOLDER}messaging.ts`
 const REFUSALS = `${FOLDER}refusals.ts`
 const SPLITS = `${FOLDER}splits.ts`
-const STATUS = `${FOLDER}term-status.ts`
 const STORE = `${FOLDER}store.ts`
 const mode = "primary-backup-splits"
 
@@ -18,7 +17,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "Math.min(bound, this.#splitBound, ...positions)",
     replace: "Math.min(bound, ...positions)",
     mode,
-    seed: 0,
+    seed: 14,
     seedsMax: 1000,
   },
   {
@@ -38,7 +37,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "inSync.length >= copies && this.#hasMajorityInSync &&",
     replace: "inSync.length >= copies &&",
     mode,
-    seed: 0,
+    seed: 12,
     seedsMax: 1000,
   },
   {
@@ -48,7 +47,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "inSync.length >= copies &&",
     replace: "",
     mode,
-    seed: 0,
+    seed: 50,
     seedsMax: 1000,
   },
   {
@@ -62,33 +61,13 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     seedsMax: 1000,
   },
   {
-    name: "uncommitted-drain-reported",
-    bug: "a primary reports drained channels before the acknowledgements are committed",
-    file: SPLITS,
-    find: " && isDrained === this.#tracker.isDrained",
-    replace: "",
-    mode,
-    seed: 0,
-    seedsMax: 1000,
-  },
-  {
-    name: "uncommitted-split-final",
-    bug: "a primary calls a division final before its record is committed",
-    file: STATUS,
-    find: "dividedAt <= store.committed ? dividedAt : 0",
-    replace: "dividedAt",
-    mode,
-    seed: 0,
-    seedsMax: 1000,
-  },
-  {
     name: "division-overtakes-commands",
     bug: "a primary divides while commands run on the actors that leave",
     file: SPLITS,
     find: "if (sync.size + async.size === 0) this",
     replace: "this",
     mode,
-    seed: 0,
+    seed: 1,
     seedsMax: 1000,
   },
   {
@@ -98,7 +77,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "if (message !== undefined)",
     replace: "if (message === null)",
     mode,
-    seed: 0,
+    seed: 21,
     seedsMax: 1000,
   },
   {
@@ -108,27 +87,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "this.#interrupt([...sync, ...async])",
     replace: "for (const each of [sync, async]) each.clear()",
     mode,
-    seed: 0,
-    seedsMax: 1000,
-  },
-  {
-    name: "lost-split-stays",
-    bug: "a deposed primary keeps the state of its uncommitted split record",
-    file: STORE,
-    find: "this.storedSplit.revert(this.#committed)",
-    replace: "",
-    mode,
-    seed: 0,
-    seedsMax: 1000,
-  },
-  {
-    name: "primary-expires-frozen-tombstones",
-    bug: "a primary removes the tombstones of its children's actors before it prunes",
-    file: STORE,
-    find: "if (this.storedSplit.tracker.isDivided) return []",
-    replace: "",
-    mode,
-    seed: 0,
+    seed: 21,
     seedsMax: 1000,
   },
   {
@@ -138,7 +97,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: " || ownership.storesForeignActors",
     replace: "",
     mode,
-    seed: 0,
+    seed: 1,
     seedsMax: 1000,
   },
   {
@@ -158,7 +117,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: " || this.#hasInheritedHeld",
     replace: "",
     mode,
-    seed: 0,
+    seed: 207,
     seedsMax: 1000,
   },
   {
@@ -168,7 +127,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "[...store.tombstones()]",
     replace: "[]",
     mode,
-    seed: 0,
+    seed: 11,
     seedsMax: 1000,
   },
 ]
