@@ -39,7 +39,7 @@ beforeAll(async () => {
   ]
   manifest = await shop.render({
     group: "shop",
-    replicas: POOL.slice(0, 3),
+    replicas: POOL,
     env: { PROVIDER_URL: provider.url },
     links,
     groups: groupsWith(1, 1),
@@ -54,7 +54,10 @@ afterAll(() => stack.disposeAsync())
 
 // The tests build on each other.
 it("a split that one group cannot make is refused before any group changes", async () => {
-  await writeManifest(project, { ...manifest, groups: { ...groupsWith(4, 4), carts: { partitions: 4 } } })
+  await writeManifest(project, {
+    ...manifest,
+    groups: { ...groupsWith(4, 4), carts: { partitions: 4, replicas: ["r0", "r1", "r2"] } },
+  })
   expect(await project.run("apply")).toMatchObject({
     code: 3,
     stdout: "",
@@ -65,11 +68,11 @@ it("a split that one group cannot make is refused before any group changes", asy
 }, 120_000)
 
 it("the signed shop goes from 1 to 4 to 16 partitions under load, while processes are killed", async () => {
-  const projecting = feedReadModel(client)
+  await using _ = feedReadModel(client)
   await using load = startLoad()
   await expect.poll(() => orders.size, SLOW).toBeGreaterThan(5)
 
-  await shop.render({ ...manifest, groups: groupsWith(4, 4) })
+  await shop.render({ ...manifest, groups: groupsWith(4, 2) })
   expect(await project.run("apply", "--dry-run")).toMatchObject({
     stdout: expect.stringContaining("shop: split 1 partition into 4\n"),
     stderr: expect.stringMatching(/Group shop must split\. Calls .* wait about \d/),
@@ -90,9 +93,8 @@ it("the signed shop goes from 1 to 4 to 16 partitions under load, while processe
   await expect.poll(async () => (await statusOf("shop")).silent, SLOW).toEqual([])
   await shop.succeed("apply")
 
-  manifest = await shop.render({ ...manifest, replicas: POOL, groups: groupsWith(16, 4, ["r0", "r1", "r2"]) })
+  manifest = await shop.render({ ...manifest, groups: groupsWith(16, 4) })
   supervisor.reload()
-  supervisor.start()
   using second = project.start("apply")
   await printed(second, "Holding the messages")
   supervisor.process("server-n1").kill("SIGKILL")
@@ -100,9 +102,9 @@ it("the signed shop goes from 1 to 4 to 16 partitions under load, while processe
   supervisor.process("replica-r1").kill("SIGKILL")
   await second.ended
   await shop.succeed("apply")
-  const { rosters } = await statusOf("shop")
-  expect(rosters).toHaveLength(16)
-  expect(rosters.filter(({ voters }) => voters.some((voter) => voter === "r3"))).toHaveLength(12)
+  expect((await statusOf("shop")).rosters).toHaveLength(16)
+  const wallets = (await statusOf("bank")).rosters.flatMap(({ voters }) => voters)
+  expect(POOL.map(({ name }) => wallets.filter((voter) => voter === name).length)).toEqual([3, 3, 3, 3])
 
   await load.stop()
   expect(load.failures).toEqual([])
@@ -115,7 +117,6 @@ it("the signed shop goes from 1 to 4 to 16 partitions under load, while processe
     .toEqual([orders.size, paid, orders.size - paid])
   expect(paid).toBeGreaterThan(5)
   expect(await orderKeysOf(client)).toEqual([...orders.keys()].toSorted())
-  await projecting.stop()
 }, 900_000)
 
 it("a backup from before the splits is restored with one partition, and apply splits it again", async () => {
@@ -131,11 +132,12 @@ function names(prefix: string, count: number): Array<string> {
   return Array.from({ length: count }, (_, i) => `${prefix}-${i}`)
 }
 
-/** With `replicas`, the other groups stay on those, and only the orders are placed on the whole pool. */
-function groupsWith(orderPartitions: number, partitions: number, replicas?: Array<string>) {
+/** The wallets are placed on the whole pool, and the other groups run on three of its replicas. */
+function groupsWith(orderPartitions: number, partitions: number) {
+  const replicas = ["r0", "r1", "r2"]
   return {
-    shop: { partitions: orderPartitions, ...(replicas && { voters: 3 }) },
-    bank: { partitions, replicas },
+    shop: { partitions: orderPartitions, replicas },
+    bank: { partitions, voters: 3 },
     payments: { partitions, replicas },
     carts: { replicas },
   }
@@ -175,7 +177,7 @@ function feedReadModel(reader: Client) {
     for await (const { event, cursor } of reader.events(Order, { after: "oldest", signal: over.signal }))
       sales.add(event, cursor)
   })().catch((error: unknown) => void (over.signal.aborted || Promise.reject(error)))
-  return { stop: () => (over.abort(), reading) }
+  return { [Symbol.asyncDispose]: () => (over.abort(), reading) }
 }
 
 /** Tops up wallets and places orders. Every third shopper leaves, and the others confirm a few seconds later. */
@@ -183,7 +185,7 @@ function startLoad() {
   const [failures, over]: [Array<string>, AbortController] = [[], new AbortController()]
   const note = (error: unknown) => void failures.push(String(error))
   const loop = async (step: (index: number, shopper: string) => Promise<unknown>) => {
-    for (let i = 0; !over.signal.aborted; i++, await sleep(500))
+    for (let i = 0; !over.signal.aborted; i++, await sleep(1000))
       await step(i, SHOPPERS[i % SHOPPERS.length] ?? "").catch(note)
   }
   const buy = async (index: number, shopper: string) => {

@@ -9,7 +9,7 @@ import {
 } from "@lockstep/operator"
 import { type GroupStatusSnapshot, unsettledSplitOf } from "@lockstep/operator/readers"
 import { Failure, formatCountOf } from "@lockstep/operator/text"
-import type { Deployment } from "../deployment/deployment.ts"
+import { type Deployment, waitUntilClear } from "../deployment/deployment.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import type { ApplyStep } from "./step.ts"
@@ -26,15 +26,13 @@ const FLAGS: Readonly<Partial<Record<SplitRefused["reason"], string>>> = {
 export async function planSplitting(
   deployment: Deployment,
   all: ReadonlyArray<GroupStatusSnapshot>,
-  accepted: SplitRisks,
+  options: SplitRisks & { readonly dryRun: boolean },
 ): Promise<ReadonlyArray<ApplyStep>> {
   const { connection, manifest, timeoutMs: deadlineMs } = deployment
   const { group, partitions } = manifest
   const isCurrent = all.some((one) => one.group === group && one.rosters.length === partitions)
   if (isCurrent && all.every((one) => unsettledSplitOf(one)?.group !== group)) return []
-  const plan = await planSplit(connection, GroupName(group), { ...accepted, partitions }).catch(
-    (cause: unknown) => Promise.reject(cause instanceof SplitRefused ? refusalOf(deployment, cause) : cause),
-  )
+  const plan = await planWhenReady(deployment, options)
   if (plan.from === plan.to && !plan.isUnsettled) return []
   if (plan.pauseMs > 0)
     printStderr(
@@ -47,6 +45,26 @@ export async function planSplitting(
     )
   // A split that is not settled blocks those of linked groups.
   return [{ text: describe(plan), run, isFirst: plan.isUnsettled }]
+}
+
+/** Waits for replicas that are starting, as after a restore. */
+async function planWhenReady(
+  deployment: Deployment,
+  { dryRun, ...accepted }: SplitRisks & { readonly dryRun: boolean },
+): Promise<SplitPlan> {
+  const { connection, manifest, timeoutMs } = deployment
+  const wanted = { ...accepted, partitions: manifest.partitions }
+  const plan = (): Promise<SplitPlan> => planSplit(connection, GroupName(manifest.group), wanted)
+  const findUnready = (): Promise<ReadonlyArray<string>> =>
+    plan().then(
+      () => [],
+      (cause: unknown) =>
+        cause instanceof SplitRefused && cause.reason === "unready" ? [printable(cause.problem)] : [],
+    )
+  if (!dryRun) await waitUntilClear(findUnready, timeoutMs)
+  return await plan().catch((cause: unknown) =>
+    Promise.reject(cause instanceof SplitRefused ? refusalOf(deployment, cause) : cause),
+  )
 }
 
 function describe({ from, to, isUnsettled }: SplitPlan): string {

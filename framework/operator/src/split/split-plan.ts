@@ -20,8 +20,11 @@ import { agreedSplitsIn, quorumIn } from "./split-state.ts"
 export class SplitRefused extends Error {
   readonly _tag = "SplitRefused"
   override readonly name = "SplitRefused"
-  /** Whether the number is impossible, a group or a replica is not fit, or a risk needs an `accept` option. */
-  readonly reason: "count" | "unfit" | "old-callers" | "pause"
+  /**
+   * Whether the number is impossible, a group or a replica is not fit, a replica is not ready yet, or a risk needs an
+   * `accept` option.
+   */
+  readonly reason: "count" | "unfit" | "unready" | "old-callers" | "pause"
   /** The problem alone, without the effect and the remedy. */
   readonly problem: string
   /** What to do about it. */
@@ -31,9 +34,9 @@ export class SplitRefused extends Error {
     group: string,
     { reason, problem, remedy }: Pick<SplitRefused, "reason" | "problem" | "remedy">,
   ) {
-    const option = { count: "", unfit: "", "old-callers": "acceptOldCallers", pause: "acceptPause" }[reason]
+    const option = RISK_OPTIONS[reason]
     super(
-      `Group ${group} cannot split: ${problem}. Nothing was changed. To go on, ${remedy}${option && `, or set \`${option}\``}.`,
+      `Group ${group} cannot split: ${problem}. Nothing was changed. To go on, ${remedy}${option ? `, or set \`${option}\`` : ""}.`,
     )
     this.reason = reason
     this.problem = problem
@@ -50,6 +53,11 @@ export interface SplitRisks {
   readonly acceptOldCallers?: boolean
   /** Split although calls to the moved actors may wait for more than five seconds. Default: false. */
   readonly acceptPause?: boolean
+}
+
+const RISK_OPTIONS: Readonly<Partial<Record<SplitRefused["reason"], keyof SplitRisks>>> = {
+  "old-callers": "acceptOldCallers",
+  pause: "acceptPause",
 }
 
 export interface SplitPlan {
@@ -100,7 +108,7 @@ export async function planSplit(
   }
   for (const [one, ownReports] of [[group, reports] as const, ...others]) {
     const [found] = obstaclesOf(one, ownReports, name)
-    if (found !== undefined) refuse({ reason: "unfit", ...found })
+    if (found !== undefined) refuse(found)
   }
   const oldCallers = agreedNamesIn(reports, (report) => report.oldCallers ?? [])
   if (oldCallers.length > 0 && accepted.acceptOldCallers !== true)
@@ -134,11 +142,12 @@ function* obstaclesOf(
   { group, rosters }: GroupDescriptor,
   reports: Reports,
   splitting: GroupName,
-): Generator<Pick<SplitRefused, "problem" | "remedy">> {
+): Generator<Pick<SplitRefused, "reason" | "problem" | "remedy">> {
   const of = group === splitting ? "" : ` of the linked group ${group}`
   for (const report of group === splitting ? reports.values() : [])
     if (report.splitObstacle !== undefined)
       yield {
+        reason: "unfit",
         problem: `replica ${report.replica} ${report.splitObstacle.problem}`,
         remedy: report.splitObstacle.remedy,
       }
@@ -146,13 +155,19 @@ function* obstaclesOf(
     const report = reports.get(name)
     if (report === undefined)
       yield {
+        reason: "unready",
         problem: `replica ${name}${of} does not respond`,
         remedy: "start it, or first remove it from the group",
       }
     else if (!replicaSupports(report, "Splits"))
-      yield { problem: `replica ${name}${of} runs an earlier version of Lockstep`, remedy: "upgrade it" }
+      yield {
+        reason: "unfit",
+        problem: `replica ${name}${of} runs an earlier version of Lockstep`,
+        remedy: "upgrade it",
+      }
     else if (!report.live || report.partitions.some(({ build }) => build?.executes === false))
       yield {
+        reason: "unready",
         problem: `replica ${name}${of} ${report.live ? "does not run the active build" : "has halted"}`,
         remedy: "see lockstep status, and let all replicas run the same code",
       }
@@ -160,6 +175,7 @@ function* obstaclesOf(
   const all = [...reports.values()].flatMap(({ partitions }) => partitions)
   if (all.some(({ messaging }) => messaging?.settings.isPaused || messaging?.settings.leases !== undefined))
     yield {
+      reason: "unfit",
       problem: `the channels of group ${group} are paused`,
       remedy: "resume them, or wait for the backup to end",
     }
