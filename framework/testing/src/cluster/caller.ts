@@ -94,6 +94,11 @@ export class SimulatedCaller {
     return this.#callsRemaining <= 0
   }
 
+  /** True while a call is pending, or its retry is due. */
+  get isBusy(): boolean {
+    return this.#waiting
+  }
+
   start(): void {
     this.#scheduleNextCall(false)
   }

@@ -35,6 +35,7 @@ export class SplitDeployment {
   readonly records = new Map<SimulatedGroup, Array<CallRecord>>()
   /** Every run of the operator's command so far. */
   readonly commands: Array<SimulatedSplitCommand> = []
+  readonly callers: Array<SimulatedCaller> = []
   readonly readers:
     | { readonly subscriptions: SplitSubscriptions; readonly listings: SplitListings }
     | undefined
@@ -42,7 +43,6 @@ export class SplitDeployment {
   readonly #mode: SplittingMode
   readonly #random: Random
   readonly #channels: SplitChannels
-  readonly #callers: Array<SimulatedCaller> = []
   /** The faults and chores that wait for the next stage of a split. */
   readonly #aimed: Array<() => void> = []
   /** The writes that are on their way. One may arrive at any later stage of a split, and more than once. */
@@ -118,7 +118,7 @@ export class SplitDeployment {
 
   heal(): void {
     this.#channels.heal()
-    for (const caller of this.#callers) caller.stop()
+    for (const caller of this.callers) caller.stop()
     for (const command of this.commands) command.kill()
     for (const write of this.#late.filter(() => this.#random.chance(0.25)))
       this.world.schedule.after(0, "a late write", write)
@@ -226,7 +226,7 @@ export class SplitDeployment {
 
   #startCaller(group: SimulatedGroup, thinkMs: number, next?: Workload["next"]): SimulatedCaller {
     const caller = new SimulatedCaller({
-      name: `${group.name} caller ${this.#callers.length}`,
+      name: `${group.name} caller ${this.callers.length}`,
       client: this.#random.pick(this.clients.get(group) ?? []),
       workload: { ...group.workload, ...(next && { next }) },
       schedule: this.world.schedule,
@@ -234,7 +234,7 @@ export class SplitDeployment {
       thinkMs,
       onRecord: (record) => this.records.get(group)?.push(record),
     })
-    this.#callers.push(caller)
+    this.callers.push(caller)
     caller.start()
     return caller
   }

@@ -139,7 +139,7 @@ export class SplitSettlement {
   #awaitCallers(): boolean {
     const clients = [...this.#deployment.clients.values()].flat()
     return this.until("every call ends after the faults", () =>
-      [...clients, this.#deployment.readers?.listings].flatMap((one, i) =>
+      [...clients, ...this.#deployment.callers, this.#deployment.readers?.listings].flatMap((one, i) =>
         one?.isBusy === true ? `client ${i} waits` : [],
       ),
     )
