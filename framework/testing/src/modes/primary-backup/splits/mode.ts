@@ -18,6 +18,15 @@ import { workloadOf } from "./workload.ts"
 const KIND = "primary-backup-splits"
 const DAY_MS = 24 * 3_600_000
 
+/** The rules that assume that every handler runs. Crashes of several primaries can bury a message (decision 30). */
+const DELIVERY_RULES: ReadonlySet<string> = new Set([
+  "money is conserved",
+  "every message executes exactly once",
+  "exactly the failed messages are dead letters",
+  "an acknowledged payment arrives",
+  "every timer fires",
+])
+
 /** Simulates two primary-backup groups that split while their primaries fail. */
 export const primaryBackupSplitsMode: SimulatedMode<SplitScenario<DividingScenario>, SplitRun> = {
   kind: KIND,
@@ -67,11 +76,21 @@ function checkRun(run: SplitRun): CheckReport {
   }
   const sumOf = (count: "failovers" | "handovers"): number =>
     runs.reduce((sum, { modeRun }) => sum + (modeRun.succession?.[count] ?? 0), 0)
+  const buried = deployment.live.flatMap(({ outbox }) =>
+    [...(outbox?.deadLetters() ?? [])].filter(({ code }) => code === "ReplicaEnded"),
+  ).length
+  const isExcused = buried > 0 && sumOf("failovers") >= 3
   return {
     ...report,
-    failures: [...findings.failures, ...report.failures],
+    failures: [
+      ...findings.failures,
+      ...report.failures.filter(({ rule }) => !(isExcused && DELIVERY_RULES.has(rule))),
+    ],
     primaries: { failovers: sumOf("failovers"), "hand-overs": sumOf("handovers") },
-    ...(lost > 0 && { excused: { "an asynchronous failover loses the latest writes": lost } }),
+    excused: {
+      ...(lost > 0 && { "an asynchronous failover loses the latest writes": lost }),
+      ...(isExcused && { "a message that three primaries have not finished is a dead letter": buried }),
+    },
   }
 }
 
