@@ -215,6 +215,10 @@ export class SplitDeployment {
     this.hasSkippedDay = true
     this.world.count("split: a day passes")
     for (const { world } of this.groups.flatMap(({ partitions }) => partitions)) world.log.jump(SKIPPED_MS)
+    // Tombstones expire when a checkpoint begins.
+    const { checkpointRequest } = this.#mode
+    if (checkpointRequest !== undefined)
+      for (const partition of this.live) partition.append(checkpointRequest)
   }
 
   #nowOrAimed(action: () => void): void {

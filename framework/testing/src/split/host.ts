@@ -48,6 +48,8 @@ export interface HostObserver {
   /** Called after the replica has read entries. */
   onView(host: DividingHost, view: SplitView): void
   onStored(host: DividingHost): void
+  /** Called when the log has a roster that lets the host delete its files. */
+  onDropped(host: DividingHost): void
   onShare(host: DividingHost, share: Share): void
 }
 

@@ -1,4 +1,4 @@
-import { ACTOR_ROW_PREFIX, OUTBOX_CLASS, parseActorRowId } from "@lockstep/actor"
+import { ACTOR_ROW_PREFIX, actorRowId, OUTBOX_CLASS, parseActorRowId } from "@lockstep/actor"
 import { digest, type GroupName, Partition, partitionOf } from "@lockstep/core"
 import {
   childrenOf,
@@ -26,6 +26,8 @@ interface MonitorOptions {
   readonly everyPartition: () => ReadonlyArray<SimulatedPartition>
 }
 
+const FROZEN = "the children's rows stay frozen until pruning"
+
 type Divided = SplitView["state"]["phase"] & { readonly _tag: "Divided" }
 type ActorName = Parameters<typeof partitionOf>[0]
 
@@ -41,6 +43,8 @@ export class SplitMonitor implements HostObserver {
     Partition,
     ReadonlyArray<{ readonly position: number; readonly to: number }>
   >()
+  /** The parents that have divided, and have yet to prune. */
+  readonly #unpruned = new Map<Partition, Divided>()
   /** The first value that any replica has had for something that all must agree on. */
   readonly #firsts = new Map<string, string>()
 
@@ -75,8 +79,23 @@ export class SplitMonitor implements HostObserver {
     const [{ partition }, { position }] = [host, phase.handover]
     if (this.#agree("a partition divides once", `attempt ${number} of ${partition}`, `${position}`))
       this.#onDivided(host, phase)
-    if (phase.prunedSteps > 0 && this.#agree("", `pruning ${number} of ${partition}`, ""))
-      for (const child of childrenOf(partition, phase.attempt)) this.#checkIsStored(child)
+    if (phase.prunedSteps === 0 || this.#unpruned.get(partition)?.attempt.number !== number) return
+    this.#unpruned.delete(partition)
+    for (const child of childrenOf(partition, phase.attempt))
+      this.#checkIsStored(child, "a parent prunes only rows that its children have stored", () => true)
+  }
+
+  onDropped({ partition, name }: DividingHost): void {
+    const phase = this.#unpruned.get(partition)
+    const voters = phase?.handover.roster.voters ?? []
+    if (phase === undefined || !voters.includes(name)) return
+    for (const child of childrenOf(partition, phase.attempt))
+      this.#checkIsStored(
+        child,
+        "a child's voter keeps the parent until enough voters have stored the child",
+        (host) =>
+          voters.includes(host.name) || host.world.operator.stated.epoch > phase.handover.roster.epoch,
+      )
   }
 
   /** Even a replica whose state is corrupt must derive the right children, or none. */
@@ -100,14 +119,22 @@ export class SplitMonitor implements HostObserver {
         `${host.partition} has ${JSON.stringify(foreign[0][0])}`,
       )
     if (phase._tag !== "Divided" || phase.prunedSteps > 0) return
+    for (const { type, trimmed, last } of phase.handover.outbox?.events ?? [])
+      if (
+        trimmed < last &&
+        host.disk.read(actorRowId(OUTBOX_CLASS.type, `v${type}:${trimmed + 1}`)) === undefined
+      )
+        this.#report(FROZEN, `${host.partition} has deleted batch ${trimmed + 1} of the events of ${type}`)
     // A new build may execute the entries before the split again, as long as the split is not final.
     const { own, since } = host.status.build ?? {}
     const subject = `rows of ${host.partition} at ${phase.handover.position}, build ${own?.slice(0, 8)} since ${since}`
     const rows = foreign.map(([id, bytes]) => id + digest(bytes)).toSorted()
-    this.#agree("the children's rows stay frozen until pruning", subject, digest(rows.join()).slice(0, 8))
+    this.#agree(FROZEN, subject, digest(rows.join()).slice(0, 8))
   }
 
-  #onDivided({ partition: parent, status }: DividingHost, { attempt, handover }: Divided): void {
+  #onDivided({ partition: parent, status }: DividingHost, phase: Divided): void {
+    const { attempt, handover } = phase
+    this.#unpruned.set(parent, phase)
     const [{ to, from, group }, { position, timeNs }] = [attempt, handover]
     this.count = Math.max(this.count, to)
     this.#divisions.set(parent, [...(this.#divisions.get(parent) ?? []), { position, to }])
@@ -137,17 +164,13 @@ export class SplitMonitor implements HostObserver {
   }
 
   /** Judges by the disks. Each faulty machine may have lost its copy, or lied about it. */
-  #checkIsStored(child: Partition): void {
+  #checkIsStored(child: Partition, rule: string, counts: (host: DividingHost) => boolean): void {
     const { partitions, faulty } = this.#options.group
     const { hosts, world } = partitions[child] as SimulatedPartition // a child is one of the group's partitions
-    const holders = hosts.filter(
-      ({ disk, machine }) => disk.checkpointSeq > 0 || faulty.some((one) => one === machine),
-    )
-    if (holders.length < world.mode.holders)
-      this.#report(
-        "a parent prunes only rows that its children have stored",
-        `${holders.length} machines have ${child}`,
-      )
+    const holders = hosts
+      .filter(counts)
+      .filter(({ disk, machine }) => disk.checkpointSeq > 0 || faulty.some((one) => one === machine))
+    if (holders.length < world.mode.holders) this.#report(rule, `${holders.length} machines have ${child}`)
   }
 
   /** Returns true if `subject` has had no value yet. */

@@ -115,7 +115,7 @@ export class SimulatedPartition {
     }) as SimulatedPartition["world"] // it has `scenario`
     this.mover = new SimulatedMover(this.world, this.hosts, {
       answerOf: (host) => (host.machine.isLiar ? this.#lieAboutMove() : host.moveProgress),
-      onDropped: () => undefined,
+      onDropped: (host) => observer.onDropped(host),
     })
   }
 

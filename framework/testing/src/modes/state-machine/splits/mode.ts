@@ -1,5 +1,5 @@
-import type { ReplicaId } from "@lockstep/core"
-import { encodeCheckpointRequest, isRunOpen } from "@lockstep/replication"
+import { invariant, type ReplicaId } from "@lockstep/core"
+import { encodeCheckpointRequest, type ExecutionWitness, isRunOpen } from "@lockstep/replication"
 import type { CheckReport } from "../../../checkers/check-report.ts"
 import type { SimulatedReplicaHooks } from "../../../cluster/replica-environment.ts"
 import type { Scenario } from "../../../scenario/scenario.ts"
@@ -73,7 +73,7 @@ class DividingRun extends StateMachineRun implements SplitPartitionRun {
       ...hooks,
       onStart: (header) => {
         this.rollout?.deploy(index, this.#buildOf(index))
-        return hooks.onStart(header)
+        return { ...hooks.onStart(header), witness: this.#createWitness() }
       },
     }
   }
@@ -92,6 +92,19 @@ class DividingRun extends StateMachineRun implements SplitPartitionRun {
       const runs = split?.().isCommitted === true ? [...(messaging?.().outbox.runs.unordered() ?? [])] : []
       return runs.filter(isRunOpen).map(({ token, state }) => `run ${token} is ${state}`)
     })
+  }
+
+  /** A client would take a second answer, such as `Moved`, for proof that the batch has not executed. */
+  #createWitness(): ExecutionWitness {
+    const positions = new Map<string, number>()
+    return {
+      entryArrives: () => undefined,
+      answered: ({ session, number, seq }) => {
+        const batch = `${session}/${number}`
+        invariant((positions.get(batch) ?? seq) === seq, "a repeated batch gets its first answer")
+        positions.set(batch, seq)
+      },
+    }
   }
 }
 
