@@ -13,6 +13,7 @@ import { RATE_LIMIT_MUTANTS } from "./rate-limit-mutants.ts"
 import { UPGRADE_MUTANTS } from "./upgrade-mutants.ts"
 import { WATCH_MUTANTS } from "./watch-mutants.ts"
 import { WORKFLOW_MUTANTS } from "./workflow-mutants.ts"
+import { SPLIT_MUTANTS } from "./split-mutants.ts"
 import { STUCK_MUTANTS } from "./stuck-mutants.ts"
 
 const CLIENT = "replication/src/modes/state-machine/client.ts"
@@ -37,6 +38,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   ...MEMBERSHIP_MUTANTS,
   ...PLACEMENT_MUTANTS,
   ...PRIMARY_SPLIT_MUTANTS,
+  ...SPLIT_MUTANTS,
   ...MESSAGING_MUTANTS,
   ...WATCH_MUTANTS,
   ...WORKFLOW_MUTANTS,

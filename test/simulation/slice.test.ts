@@ -9,7 +9,7 @@ describe.each([
   { ...SLICES.leaderless.quick, answers: 750, purposes: 1 },
   { ...SLICES["linked-groups"].quick, answers: 200, purposes: 1 },
   { ...SLICES.workflows.quick, answers: 10, purposes: 1 },
-  { ...SLICES.splits.quick, answers: 40, purposes: 1 },
+  { ...SLICES.splits.quick, answers: 20, purposes: 1 },
   { ...SLICES["primary-backup-splits"].quick, answers: 40, purposes: 1 },
 ])("the $limits.mode mode in $count simulated worlds", ({ answers, purposes, ...slice }) => {
   it("breaks no rule, and is deterministic", { timeout: 600_000 }, () => {

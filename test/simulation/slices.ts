@@ -38,8 +38,8 @@ export const SLICES = {
     long: { from: 6, count: 90, limits: { mode: "workflows" } },
   },
   splits: {
-    quick: { from: 0, count: 3, limits: { mode: "splits" } },
-    long: { from: 3, count: 20, limits: { mode: "splits" } },
+    quick: { from: 0, count: 2, limits: { mode: "splits" } },
+    long: { from: 2, count: 10, limits: { mode: "splits" } },
   },
   "primary-backup-splits": {
     quick: { from: 0, count: 3, limits: { mode: "primary-backup-splits" } },

@@ -211,7 +211,10 @@ export class SplitDeployment {
     schedule.after(RUSH_MS, "a rush ends", () => caller.stop())
   }
 
+  /** The day passes only once there are tombstones to expire. */
   #skipDay(): void {
+    const calls = [...this.records.values()].flat()
+    if (!calls.some(({ call, output }) => call.member === "redeem" && output !== undefined)) return
     this.hasSkippedDay = true
     this.world.count("split: a day passes")
     for (const { world } of this.groups.flatMap(({ partitions }) => partitions)) world.log.jump(SKIPPED_MS)
