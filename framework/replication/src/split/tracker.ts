@@ -90,7 +90,12 @@ export class SplitTracker {
 
   /** Takes a row that storage already has, or its absence. Throws Malformed. */
   load(row: Uint8Array | undefined): void {
-    this.#become(row === undefined ? NO_SPLITS : decodeSplitState(row))
+    const state = row === undefined ? NO_SPLITS : decodeSplitState(row)
+    const [before, { phase }] = [this.#state.phase, state]
+    // The outbox freezes all its rows again for another handover object, and a backup loads each step of pruning.
+    const isSameDivision =
+      before._tag === "Divided" && phase._tag === "Divided" && before.attempt.number === phase.attempt.number
+    this.#become(isSameDivision ? { ...state, phase: { ...phase, handover: before.handover } } : state)
     this.#isChanged = false
   }
 
