@@ -164,7 +164,7 @@ export class SimulatedGroup {
     const isCalm =
       schedule.nowMs > this.#calmFromMs &&
       this.faulty.filter(({ isLiar }) => !isLiar).length < this.plan.each.faults
-    if (!isCalm || !this.machines.every(({ isReady, isLiar }) => isReady || isLiar))
+    if (!isCalm || !this.machines.every(({ isReady }) => isReady))
       return schedule.after(SUPERVISOR_POLL_MS, "a supervisor looks", () => this.rollOut(remaining))
     this.isRollingOut = next !== undefined
     next?.upgrade(() =>
