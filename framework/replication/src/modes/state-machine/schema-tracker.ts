@@ -107,6 +107,11 @@ export class SchemaTracker {
     return areClassVersionsEqual(schema.versions, versions)
   }
 
+  /** Whether this build has every class of a checkpoint in the same version. It may have further ones. */
+  covers({ schema }: Pick<CheckpointHeader, "schema">): boolean {
+    return [...schema.versions].every(([type, version]) => this.#versions.get(type) === version)
+  }
+
   /**
    * Whether a checkpoint was taken exactly at a log entry that declares newer class versions than this build
    * has. This build stores such a checkpoint so that the next build can start from it. This build may not

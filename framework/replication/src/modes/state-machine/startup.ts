@@ -1,6 +1,7 @@
 import { unlessMalformed } from "@lockstep/core"
 import type { CheckpointChanges, CheckpointReader } from "../../protocol/checkpoint.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
+import { SPLIT_ROW_ID } from "../../split/state.ts"
 import { parseActorRow } from "../../storage/row.ts"
 import { decodeCheckpointHeader } from "./checkpoint.ts"
 import type { CheckpointTracker } from "./checkpoint-tracker.ts"
@@ -46,9 +47,11 @@ export function restoreReplica(
     peers.executed(found.seq, found.chain)
     return {}
   }
+  // This build would derive the same rows. No peer can serve a checkpoint before the child has its first build.
+  const isCoveredChild = !cutover.isStated && schema.covers(found) && shelf?.read(SPLIT_ROW_ID) !== undefined
   const goesOn = cutover.isStated
     ? cutover.takesOver || schema.fits(found)
-    : cutover.awaitsFirstBuild && found.schema.number === 0 && !hasActors(shelf)
+    : cutover.awaitsFirstBuild && found.schema.number === 0 && (isCoveredChild || !hasActors(shelf))
   const beginning = goesOn ? "goes-on" : schema.startFrom(found, restore === undefined ? "shard" : "whole")
   if (beginning === "fetches") {
     voter.restore(found.roster)
