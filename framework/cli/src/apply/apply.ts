@@ -52,7 +52,7 @@ export async function applyManifest(options: ApplyOptions): Promise<void> {
   const plans = groups.map(async (group, index) => {
     const creation = creations[index]
     const own = creation ? [creation, ...(await planRateLimits(group))] : await plan(group, surveys, options)
-    return [...own, ...(await planMessaging(group, groups, options))].map((step) =>
+    return [...own, ...(await planMessaging(group, groups, { ...options, surveys }))].map((step) =>
       Object.assign({}, step, { text: qualify(group, step.text) }),
     )
   })

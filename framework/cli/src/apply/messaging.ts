@@ -15,6 +15,7 @@ import {
   readOutboxes,
   checkReadsLinks,
 } from "@lockstep/operator"
+import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "@lockstep/replication"
 import { until } from "@lockstep/runtime"
@@ -32,15 +33,24 @@ type Outboxes = ReadonlyArray<CommittedOutbox> | "new" | "silent" | "no-messagin
 
 /**
  * Plans the steps that give a group the manifest's links and messaging limits. `all` are the project's groups. Throws
- * a `Failure` if a link would be removed while messages wait for it, unless `forceUnlink` is set.
+ * a `Failure` if a link would be removed while messages wait for it, unless `forceUnlink` is set. `surveys` are those
+ * of the existing groups.
  */
 export async function planMessaging(
   deployment: Deployment,
   all: ReadonlyArray<Deployment>,
-  { forceUnlink }: { readonly forceUnlink: boolean },
+  {
+    forceUnlink,
+    surveys,
+  }: { readonly forceUnlink: boolean; readonly surveys: ReadonlyArray<GroupStatusSnapshot> },
 ): Promise<ReadonlyArray<ApplyStep>> {
   if (!hasMessaging(deployment.classes.actors)) return []
-  const [links, limits] = [wantedLinksOf(deployment, all), messagingLimitsOf(deployment.manifest)]
+  // A split raises the links to its group by itself.
+  const links = wantedLinksOf(deployment, all).map((link) => ({
+    ...link,
+    partitions: surveys.find(({ group }) => group === link.group)?.rosters.length ?? link.partitions,
+  }))
+  const limits = messagingLimitsOf(deployment.manifest)
   const outboxes = await tryReadOutboxes(deployment)
   const known = typeof outboxes === "string" ? undefined : outboxes.map(({ settings }) => settings)
   const removed = [...new Set(known?.flatMap((one) => one.links.map(({ group }) => group)))].filter(
