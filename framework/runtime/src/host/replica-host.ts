@@ -209,6 +209,7 @@ export class ReplicaHost {
       checkpoints,
       nursery,
       view: () => this.#currentStatus()?.split?.(),
+      requestCheckpoint: () => this.#step({ _tag: "Checkpoint", reason: "split" }),
       onError: (error) => this.#onEvent({ event: "checkpoint-failed", partition: place.partition, error }),
     })
   }

@@ -288,15 +288,19 @@ export class CheckpointTracker {
     return [...complete, ...this.#mark(isReplayed, this.#rowsPerStep)]
   }
 
+  /** Whether the replica needs a checkpoint to evict its actors. */
+  get isLowOnMemory(): boolean {
+    const loaded = this.#changes?.loaded ?? 0
+    return this.#mayEvict && loaded > 0 && loaded >= this.#headroom
+  }
+
   /**
-   * Returns an `EarlyCheckpoint` entry to append, if the replica needs a checkpoint to evict its actors. It cannot
-   * take one alone, because all replicas must take theirs at the same entry.
+   * Returns an `EarlyCheckpoint` entry to append, unless a checkpoint or a request is under way. The replica cannot take
+   * one alone, because all replicas must take theirs at the same entry.
    */
   earlyRequest(asOf: number): Uint8Array | undefined {
     const isWriting = this.#persistedSeq < this.#markedAt
-    if (!this.#mayEvict || !this.#voter.mayVote || isWriting || this.#requestTicks > 0) return undefined
-    const loaded = this.#changes?.loaded ?? 0
-    if (loaded === 0 || loaded < this.#headroom) return undefined
+    if (!this.#voter.mayVote || isWriting || this.#requestTicks > 0) return undefined
     if (!this.#state.mayAskForCheckpoint(replicaSource(this.#options))) return undefined
     this.#requestTicks = ATTEST_RETRY_TICKS
     return STATE_MACHINE_ENTRIES.encode("EarlyCheckpoint", { asOf })

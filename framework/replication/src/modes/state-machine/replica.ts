@@ -210,7 +210,9 @@ export class StateMachineReplica implements ReplicaProtocol {
     else if (phase._tag === "ReadingAhead") this.#stepReadingAhead(phase, input, outputs)
     this.#reportWaitReason(outputs)
     if (!this.#hasEnded && !this.#isIn("ReadingAhead")) this.#stepCutover(outputs)
-    const request = this.#isExecuting ? this.#checkpoints.earlyRequest(this.#cursor.seq) : undefined
+    const isSplitting = input._tag === "Checkpoint" && input.reason === "split"
+    const wantsCheckpoint = this.#isExecuting && (isSplitting || this.#checkpoints.isLowOnMemory)
+    const request = wantsCheckpoint ? this.#checkpoints.earlyRequest(this.#cursor.seq) : undefined
     if (request !== undefined) outputs.push({ _tag: "Append", bytes: request })
     this.#stepVerdicts(outputs)
     const isReleasing = this.#isExecuting && !this.#mustWithdraw
@@ -324,7 +326,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       case "Persisted":
         this.#attest(this.#checkpoints.persisted(input.seq), outputs)
         break
-      case "Checkpoint": // for a backup, a log entry requests the checkpoint instead
+      case "Checkpoint": // for a backup or a split, a log entry requests the checkpoint instead
         if (input.reason === "log-lost" && this.#isBuildConfirmed && this.#state.stoppedAt === undefined)
           this.#persist(this.#checkpoints.takeNow(true), outputs)
         break
