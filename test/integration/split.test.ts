@@ -117,7 +117,7 @@ it("a split that is impossible is refused with its reason", async () => {
   await using group = await develop([Shop], { partitions: 2 })
   const { servers } = group
   await expect(splitGroup({ servers, partitions: 3 })).rejects.toThrow(
-    /it has 2 partitions.* such as 2 or 4 or 6/,
+    /it has 2 partitions.* such as 4 or 6 or 8/,
   )
   await expect(splitGroup({ servers, partitions: 4 })).rejects.toThrow(
     /r0 has no data directory.*storage: "disk"/,

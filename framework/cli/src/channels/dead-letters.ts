@@ -110,7 +110,7 @@ async function findNamed(
     if (letter?.number !== id.number)
       throw new Failure(
         "refused",
-        `there is no dead letter ${name}. It may have been retried or dropped. Nothing was changed.`,
+        `there is no dead letter ${name}. It may have been retried or dropped, or have got a new name in a split. Nothing was changed.`,
         "lockstep dead-letters",
       )
     found.push({ id, letter })

@@ -9,6 +9,7 @@ import {
   UnknownGroup,
   UnsafeSetting,
   readPartitionCount,
+  readStreamInfo,
 } from "@lockstep/nats"
 import { findLaggingServers } from "@lockstep/operator"
 import { Failure } from "@lockstep/operator/text"
@@ -40,9 +41,12 @@ export async function checkReplaceable(connection: Connection, manifest: Manifes
 
 /** Deletes the groups' logs, each group's first log first. Throws a `Failure` if the servers refuse from the start. */
 export async function deleteLogs(connection: Connection, manifests: ReadonlyArray<Manifest>): Promise<void> {
-  const streams = manifests.flatMap(({ group, partitions }) =>
+  const names = manifests.flatMap(({ group, partitions }) =>
     Array.from({ length: partitions }, (_, index) => streamName(GroupName(group), Partition(index))),
   )
+  // The manifest may have been raised since the servers got their permissions.
+  const found = await Promise.all(names.map((name) => readStreamInfo(connection, name)))
+  const streams = names.filter((_, index) => found[index] !== undefined)
   for (const stream of streams)
     await deleteStream(connection, stream).catch((cause: unknown) => {
       if (stream !== streams[0] || !(cause instanceof LogUnavailable && cause.isRefused)) throw cause

@@ -80,6 +80,8 @@ export class SplitUnfinished extends Error {
  */
 export async function splitGroup(options: SplitGroupOptions): Promise<GroupDescriptor> {
   const group = GroupName(options.group ?? "main")
+  const { deadlineMs = DEADLINE_MS } = options
+  if (!(deadlineMs >= 0)) throw new TypeError(`deadlineMs must be a non-negative number; got ${deadlineMs}.`)
   await using connection = await openConnection({ ...options, name: "lockstep-split-group" })
   await carryOutSplit(connection, await planSplit(connection, group, options), options)
   return await describeGroup(connection, group)

@@ -129,11 +129,12 @@ export async function planSplit(
 
 function checkCount({ group }: GroupDescriptor, from: number, to: number): void {
   if (Number.isSafeInteger(to) && to >= from && to <= PARTITIONS_MAX && to % from === 0) return
-  const examples = [1, 2, 3].map((factor) => factor * from).filter((count) => count <= PARTITIONS_MAX)
+  const examples = [2, 3, 4].map((factor) => factor * from).filter((count) => count <= PARTITIONS_MAX)
+  const requested = typeof to === "number" ? String(to) : `the ${typeof to} ${JSON.stringify(to)}`
   throw new SplitRefused(group, {
     reason: "count",
-    problem: `it has ${from} ${from === 1 ? "partition" : "partitions"}, and the number can only be multiplied, up to ${PARTITIONS_MAX}, but ${JSON.stringify(to)} was requested`,
-    remedy: `choose a number such as ${examples.join(" or ")}`,
+    problem: `it has ${from} ${from === 1 ? "partition" : "partitions"}, and the number can only be multiplied, up to ${PARTITIONS_MAX}, but ${requested} was requested`,
+    remedy: `keep ${from}${examples.length > 0 ? `, or choose a number such as ${examples.join(" or ")}` : ""}`,
   })
 }
 

@@ -415,7 +415,7 @@ function append(to: PartitionAddress, command: SplitCommand): SplitAction {
 }
 
 function silenceOf(address: PartitionAddress): string {
-  return `too few voters of ${nameOf(address)} report the same state`
+  return `too few voters of ${nameOf(address)} are ready`
 }
 
 function nameOf({ group, partition }: PartitionAddress): string {

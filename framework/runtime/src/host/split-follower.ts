@@ -24,6 +24,8 @@ import { strictestModeOf } from "../classes/hosting.ts"
 
 /** A replica gives up its preparation if no operator has asked for this long. */
 const REQUEST_MS = 60_000
+/** Of two operators that have both asked within this time, the one with the lower count goes first. */
+const OVERLAP_MS = 3000
 const CHECK_MS = 500
 /** The operator announces a new count, so polling serves only a replica that was cut off. */
 const POLL_MS = 30_000
@@ -40,7 +42,7 @@ export class SplitFollower implements Nursery {
   readonly #mode: ReplicationMode
   readonly #hosted: HostedPartitions
   #placement: PlacementFollower | undefined
-  #request: { readonly wanted: Partitioning; readonly untilMs: number } | undefined
+  #request: { readonly wanted: Partitioning; readonly atMs: number } | undefined
   /** The cursors at the first entries of the children's logs. */
   readonly #starts = new Map<Partition, LogCursorPosition>()
   /** The reason that the logs of the requested partitions could not be read. */
@@ -65,8 +67,8 @@ export class SplitFollower implements Nursery {
   }
 
   get requested(): Partitioning | undefined {
-    const { wanted, untilMs = 0 } = this.#request ?? {}
-    return performance.now() < untilMs ? wanted : undefined
+    const { wanted, atMs = 0 } = this.#request ?? {}
+    return performance.now() < atMs + REQUEST_MS ? wanted : undefined
   }
 
   start(placement: PlacementFollower): void {
@@ -128,7 +130,11 @@ export class SplitFollower implements Nursery {
   }
 
   #answer({ wanted, published }: SplitRequest): SplitAnswer {
-    if (wanted !== undefined) this.#request = { wanted, untilMs: performance.now() + REQUEST_MS }
+    const atMs = performance.now()
+    const other =
+      this.#request && atMs < this.#request.atMs + OVERLAP_MS ? this.#request.wanted.partitions : 0
+    const waits = other > published && other < (wanted?.partitions ?? 0)
+    if (wanted !== undefined && !waits) this.#request = { wanted, atMs }
     if (published > this.#published.partitions) this.#pollAtMs = 0
     void this.#check()
     const progress = this.#hosted.all.map(({ partition, status, divider, live }) => {
@@ -140,7 +146,8 @@ export class SplitFollower implements Nursery {
     })
     const { traits, quorum } = this.#mode
     const { decides } = traits
-    return { progress, decides, quorum: decides === "votes" ? quorum : 1, obstacle: this.#obstacle }
+    const obstacle = waits ? `another operator is splitting into ${other} partitions` : this.#obstacle
+    return { progress, decides, quorum: decides === "votes" ? quorum : 1, obstacle }
   }
 
   #requestedChildrenOf(parent: Partition, view: SplitView | undefined): ReadonlyArray<Partition> {
