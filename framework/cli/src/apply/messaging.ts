@@ -45,11 +45,7 @@ export async function planMessaging(
   }: { readonly forceUnlink: boolean; readonly surveys: ReadonlyArray<GroupStatusSnapshot> },
 ): Promise<ReadonlyArray<ApplyStep>> {
   if (!hasMessaging(deployment.classes.actors)) return []
-  // A split raises the links to its group by itself.
-  const links = wantedLinksOf(deployment, all).map((link) => ({
-    ...link,
-    partitions: surveys.find(({ group }) => group === link.group)?.rosters.length ?? link.partitions,
-  }))
+  const links = wantedLinksOf(deployment, all, surveys)
   const limits = messagingLimitsOf(deployment.manifest)
   const outboxes = await tryReadOutboxes(deployment)
   const known = typeof outboxes === "string" ? undefined : outboxes.map(({ settings }) => settings)
@@ -128,18 +124,31 @@ async function acceptCallers({ connection, manifest, timeoutMs }: Deployment): P
   await retryWhileUnavailable(timeoutMs, () => enableWorkflows(connection, [manifest.group], timeoutMs))
 }
 
-function wantedLinksOf({ manifest: own }: Deployment, all: ReadonlyArray<Deployment>): ReadonlyArray<Link> {
+/** A link to one of the `surveys`' groups has its present number of partitions, because a split raises the links itself. */
+function wantedLinksOf(
+  { manifest: own }: Deployment,
+  all: ReadonlyArray<Deployment>,
+  surveys: ReadonlyArray<GroupStatusSnapshot> = [],
+): ReadonlyArray<Link> {
   return linkedGroupsOf(own, own.group)
     .flatMap((name) =>
       all.filter(({ manifest, classes }) => manifest.group === name && hasMessaging(classes.actors)),
     )
-    .map(linkTo)
+    .map((one) =>
+      linkTo(
+        one,
+        surveys.find(({ group }) => group === one.manifest.group),
+      ),
+    )
 }
 
-function linkTo({ manifest, classes: { actors, mode } }: Deployment): Link {
+function linkTo(
+  { manifest, classes: { actors, mode } }: Deployment,
+  survey: GroupStatusSnapshot | undefined,
+): Link {
   return {
     group: GroupName(manifest.group),
-    partitions: manifest.partitions,
+    partitions: survey?.rosters.length ?? manifest.partitions,
     ...(manifest.tags && { tags: true }),
     quorum: mode.traits.decides === "votes" ? mode.quorum : 1,
     classes: actors.map((actorClass) => defineActor(actorClass).type).toSorted(),

@@ -159,7 +159,11 @@ export class NatsEventSource implements EventSource {
     if (this.#isExpanding || partitions <= (statedCountOf(this.known) ?? 0)) return
     this.#isExpanding = true
     try {
-      const group = await extendGroup(this.#connection, this.#group, Math.max(partitions, this.#group.partitions))
+      const group = await extendGroup(
+        this.#connection,
+        this.#group,
+        Math.max(partitions, this.#group.partitions),
+      )
       this.#group = { ...group, ...(tags === true && { tags }) }
       for (const [index, roster] of group.rosters.entries()) this.#contracts.follow(Partition(index), roster)
       this.#broadcast({ _tag: "Expanded", known: this.known })
@@ -172,7 +176,8 @@ export class NatsEventSource implements EventSource {
 
   /** An unavailable log needs no handling, because the subscriber asks again. */
   #fail(cause: unknown): void {
-    if (!(cause instanceof LogUnavailable)) for (const listener of this.#listeners.values()) listener.end(cause)
+    if (!(cause instanceof LogUnavailable))
+      for (const listener of this.#listeners.values()) listener.end(cause)
   }
 
   #broadcast(input: SubscriberInput): void {

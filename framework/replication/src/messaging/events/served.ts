@@ -1,10 +1,5 @@
 import { type ActorDefinition, type CallerIdentityMode, keyListingDenialReason } from "@lockstep/actor"
-import {
-  callerNameOfClientId,
-  type ClientId,
-  type Partition,
-  clientReads,
-} from "@lockstep/core"
+import { callerNameOfClientId, type ClientId, type Partition, clientReads } from "@lockstep/core"
 import type { ChannelPosition } from "../../outbox/batch.ts"
 import type { EventLog } from "../../outbox/event-log.ts"
 import type { Runs } from "../../outbox/runs.ts"
