@@ -46,7 +46,7 @@ export async function deleteLogs(connection: Connection, manifests: ReadonlyArra
   )
   // The manifest may have been raised since the servers got their permissions.
   const found = await Promise.all(names.map((name) => readStreamInfo(connection, name)))
-  const streams = names.filter((_, index) => found[index] !== undefined)
+  const streams = names.filter((_, index) => index === 0 || found[index] !== undefined)
   for (const stream of streams)
     await deleteStream(connection, stream).catch((cause: unknown) => {
       if (stream !== streams[0] || !(cause instanceof LogUnavailable && cause.isRefused)) throw cause

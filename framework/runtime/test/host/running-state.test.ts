@@ -19,7 +19,7 @@ it("an idle partition does not write the checkpoint again that it offers", async
   const replica = {
     connection,
     replica: "r0",
-    group: { group: "main", partitions: 1, logIds: [] },
+    known: { descriptor: { group: "main", partitions: 1, logIds: [] } },
     options: { actors: [] },
   }
   const hosted = { all: [partition], get: () => partition }
