@@ -33,7 +33,7 @@ export interface SplitGroupOptions extends Omit<ConnectionOptions, "name">, Spli
   readonly partitions: number
   /** Time that one step may take, in milliseconds. Preparing a large partition gets more. Default: 120,000. */
   readonly deadlineMs?: number
-  /** Receives a sentence at each stage, and every few seconds while one waits. */
+  /** Receives a sentence at each stage, and from time to time while one waits. */
   readonly onProgress?: (text: string) => void
 }
 
@@ -210,7 +210,8 @@ class StageWatch {
     if (!this.#seen.has(stage) && stage !== "reading") this.#onProgress?.(STAGE_TEXTS[stage])
     for (const one of [stage, ...actions.map((action) => JSON.stringify(action))]) this.#seen.add(one)
     if (this.#seen.size > before) this.#progressMs = this.#noticedMs = nowMs
-    if (nowMs > this.#noticedMs + NOTICE_MS) {
+    // The notices of a long wait get rarer.
+    if (nowMs > this.#noticedMs + Math.max(NOTICE_MS, this.#noticedMs - this.#progressMs)) {
       this.#noticedMs = nowMs
       this.#onProgress?.(`Waiting: ${why}`)
     }
