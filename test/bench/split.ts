@@ -58,7 +58,12 @@ async function measure({ mode, actors, timers = 0 }: Case, quietMs: number): Pro
   const { group: name, actorClass } = MODES[mode]
   await using group = await startGroup(name)
   await using client = await group.connect({ group: name })
-  await callAll({ calls: actors, open: OPEN }, (i) => client.actor(actorClass, `k${i}`).join(i, i < timers))
+  await callAll({ calls: actors, open: OPEN }, (i) =>
+    client
+      .actor(actorClass, `k${i}`)
+      .join(i, i < timers)
+      .catch((error) => client.retry(error)),
+  )
   await using operator = await openConnection({ servers: group.servers, name: "bench" })
   const wanted = { partitions: PARTITIONS, acceptPause: true }
   const { pauseMs: estimateMs } = await planSplit(operator, GroupName(name), wanted)
