@@ -76,7 +76,7 @@ type Reports = ReadonlyMap<string, ReplicaReport>
 
 const PAUSE_MS_MAX = 5000
 /** The costs of one replica, from `npm run bench -- split`. */
-const PAUSE_COSTS = { baseMs: 500, childMs: 60, outboxRowMs: 0.02 }
+const PAUSE_COSTS = { baseMs: 900, childMs: 100, actorMs: 0.0007, outboxRowMs: 0.01 }
 const REPORT_TIMEOUT_MS = 5000
 
 /** Checks that a group can get this many partitions. Changes nothing. Rejects with SplitRefused. */
@@ -183,10 +183,10 @@ function* obstaclesOf(
 }
 
 function pauseMsOf(report: ReplicaReport, factor: number): number {
-  const { baseMs, childMs, outboxRowMs } = PAUSE_COSTS
-  return (
-    baseMs + sumOver(report, ({ split }) => (factor - 1) * childMs + (split?.outboxRows ?? 0) * outboxRowMs)
-  )
+  const { baseMs, childMs, actorMs, outboxRowMs } = PAUSE_COSTS
+  const partitionMs = ({ actors, split }: PartitionReport): number =>
+    (factor - 1) * childMs + actors * actorMs + (split?.outboxRows ?? 0) * outboxRowMs
+  return baseMs + sumOver(report, partitionMs)
 }
 
 function sumOver({ partitions }: ReplicaReport, valueOf: (partition: PartitionReport) => number): number {
