@@ -59,6 +59,21 @@ describe("a held partition", () => {
     expect(outbox.applyOperatorEntry({ _tag: "Change", revision: 2, id: "late", change })).toBe(false)
     expect(outbox.routes.linkTo(other)?.partitions).toBe(2)
   })
+
+  it("awaits no receiver that a linked group has lost in a restore", () => {
+    const isDrainedAfterSendingTo = (key: string): boolean => {
+      const { outbox, tracker, takes } = createPartition()
+      const links = [{ group: other, partitions: 2, quorum: 1, classes: ["T"] }]
+      outbox.applyOperatorEntry({ _tag: "Change", revision: 1, id: "link", change: { _tag: "Link", links } })
+      const call = { group: other, type: "T", key, member: "m", args: new Uint8Array() }
+      outbox.begin(5)
+      outbox.record({ type: "T", key, trace: "", hops: 0 }, [{ _tag: "Send", ...call, timer: undefined }])
+      outbox.seal()
+      takes(hold(other, 1))
+      return tracker.isDrained
+    }
+    expect([staying, leaving].map(isDrainedAfterSendingTo)).toEqual([false, true])
+  })
 })
 
 describe("a timer whose message waits at the split", () => {
