@@ -27,7 +27,7 @@ export class SplitRefused extends Error {
   readonly reason: "count" | "unfit" | "unready" | "old-callers" | "pause"
   /** The problem alone, without the effect and the remedy. */
   readonly problem: string
-  /** What to do about it. */
+  /** The action that removes the problem. */
   readonly remedy: string
 
   constructor(

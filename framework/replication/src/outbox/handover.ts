@@ -27,7 +27,7 @@ export const outboxHandoverCodec = struct({
   events: list(struct({ type: text, trimmed: varint, last: varint })),
 })
 
-/** What the children of a partition need of its outbox, besides the rows of their own actors. */
+/** The outbox state that a partition's children inherit, besides the rows of their own actors. */
 export type OutboxHandover = CodecValue<typeof outboxHandoverCodec>
 
 /** The tables of `OutboxHandover.rows`: event channels, features, the counter and the settings. */

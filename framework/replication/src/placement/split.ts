@@ -4,7 +4,7 @@ import type { ReplicaStatus } from "../protocol/status.ts"
 import { encodeSplitCommand, type SplitAttempt, type SplitCommand } from "../split/entry.ts"
 import { childrenOf, lastAttemptOf, type SplitState } from "../split/state.ts"
 
-/** What the correct replicas of a partition say about splits, once they have read the same entries. */
+/** A partition's state of splits. Its correct replicas report the same, once they have read the same entries. */
 export interface SplitFacts extends Pick<SplitState, "attempts" | "decision"> {
   readonly partitions: number
   readonly hold?: SplitAttempt | undefined

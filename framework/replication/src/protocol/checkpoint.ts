@@ -33,7 +33,7 @@ export interface Checkpoint {
   readonly index?: CheckpointIndex | undefined
 }
 
-/** What a replica would otherwise learn by reading all actors of a checkpoint. The protocol takes over the tree. */
+/** A summary of a checkpoint's rows, which saves a replica from reading all actors. The protocol takes over the tree. */
 export interface CheckpointIndex {
   readonly tree: StateTree
   /** The number of actors, by class. */

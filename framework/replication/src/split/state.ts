@@ -30,12 +30,12 @@ const handoverCodec = struct({
   roster: rosterWithoutPreviousCodec,
   /** The children's row {@link SPLIT_ROW_ID}. */
   splitRow: copiedBytes,
-  /** What the mode adds to the header of a child's first checkpoint. */
+  /** The mode's own fields for the header of a child's first checkpoint. */
   header: copiedBytes,
   outbox: optional(outboxHandoverCodec),
 })
 
-/** What a partition's children start with, besides the rows of their actors. It never changes. */
+/** The state that a partition's children start with, besides the rows of their actors. It never changes. */
 export type Handover = CodecValue<typeof handoverCodec>
 
 const phaseCodec = union(WireFormatByte.SplitPhase, {

@@ -35,7 +35,7 @@ import {
 } from "../events/event-source.ts"
 import { REPLY_BYTES_MAX } from "../events/replica-events.ts"
 
-/** What a client needs to poll one partition. */
+/** The signer of one partition's polls, and the detector of its log's restores. */
 interface PolledLog {
   readonly signer: MessageSigner | undefined
   readonly restores: RestoreDetector

@@ -37,7 +37,7 @@ const ONLY_PARTITION: PartitionPlace = {
   logId: "log",
 }
 
-/** What a larger world adds to the mode's hooks in one of its partitions. */
+/** The hooks that a larger world adds to those of the mode, in one of its partitions. */
 interface PartitionSetting {
   wrapHooks(hooks: SimulatedReplicaHooks, index: number): SimulatedReplicaHooks
   idPrefixOf(client: string): string

@@ -46,7 +46,7 @@ interface PendingDivision {
   readonly awaited: Record<"sync" | "async", Set<number>>
 }
 
-/** What operators are told, and the position of the record that has last changed it. */
+/** The split facts that the primary reports to operators, and the position of the record that last changed them. */
 interface SplitFactsAt {
   readonly state: SplitState
   readonly isDrained: boolean
