@@ -5,17 +5,20 @@ import type { SplitView } from "@lockstep/replication"
 export class FinalityChecker {
   readonly violations: Array<string> = []
   #reached = 0
+  /** The number of partitions after the last division that was final. */
+  #partitions = 0
 
   /** A backup acts on all of its state. A primary acts on what it reports, and on a division that is final. */
   observe(view: SplitView, { isPrimary }: { readonly isPrimary: boolean }): void {
-    const isFinal = view.finalUpTo > 0 && view.state.phase._tag === "Divided"
     if (!isPrimary || view.isCommitted) this.#reached = Math.max(this.#reached, progressOf(view))
-    else if (isFinal) this.#reached = Math.max(this.#reached, attemptsOf(view) + DIVIDED)
+    if (view.finalUpTo > 0) this.#partitions = Math.max(this.#partitions, view.partitions)
   }
 
   onElected(replica: ReplicaId, view: SplitView): void {
     if (progressOf(view) < this.#reached)
       this.violations.push(`${replica} is elected at step ${progressOf(view)}, after step ${this.#reached}`)
+    else if (view.partitions < this.#partitions)
+      this.violations.push(`${replica} is elected without the division into ${this.#partitions} partitions`)
   }
 }
 
