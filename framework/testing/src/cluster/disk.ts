@@ -49,6 +49,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   #floor = 0
   /** Time of the last read by a peer, by checkpoint position. */
   readonly #readAtMs = new Map<number, number>()
+  readonly #bucketsOfRows = new Map<string, number>()
   readonly journal: SimulatedJournal
   /**
    * The disk condition that is reported to the replica at its next start: `first-start`, `intact` or `lost`.
@@ -143,7 +144,16 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   bucket(seq: number, index: number): ReadonlyMap<string, Uint8Array> {
     this.#readAtMs.set(seq, this.#schedule.nowMs)
     const kept = this.#checkpoints.find((checkpoint) => checkpoint.seq === seq)
-    return new Map([...(kept?.rows ?? [])].filter(([id]) => bucketOfRow(id) === index))
+    const rows = new Map<string, Uint8Array>()
+    for (const [id, bytes] of kept?.rows ?? []) if (this.#bucketOf(id) === index) rows.set(id, bytes)
+    return rows
+  }
+
+  /** A scan of a checkpoint would otherwise hash every row's id once for each bucket. */
+  #bucketOf(id: string): number {
+    const index = this.#bucketsOfRows.get(id) ?? bucketOfRow(id)
+    this.#bucketsOfRows.set(id, index)
+    return index
   }
 
   write(next: CheckpointChanges, done: () => void): void {
