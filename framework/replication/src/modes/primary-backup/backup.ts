@@ -114,17 +114,18 @@ export class Backup {
 
   /**
    * Whether this replica was an asynchronous primary without an in-sync backup, and its disk has since lost
-   * acknowledged writes. It would win the election, and erase them on the other replicas too.
+   * acknowledged writes. It would win the election, and erase them on the other replicas too. Inherited records count,
+   * because an earlier primary may have acknowledged them.
    */
   get hasLostWrites(): boolean {
     const { terms, store, identity, options } = this.#state
-    const { primary, inSync, committed } = terms.current
+    const { primary, inSync, committed, start } = terms.current
     return (
       options.shelf !== undefined &&
       terms.roster.voters.some((voter) => voter !== identity.replica) &&
       [primary, ...inSync].every((other) => other?.replica === identity.replica) &&
       !terms.isInSync(identity) &&
-      store.history.last < committed &&
+      store.history.last < Math.max(committed, start) &&
       this.#allowsUncleanElection
     )
   }

@@ -245,6 +245,30 @@ describe("a split record", () => {
     expect(viewOf(near).finalUpTo).toBeGreaterThan(0)
   })
 
+  it("is not erased by an asynchronous successor that loses it before the log shows the commit", () => {
+    const { world, near, primary, backups } = held({ near: Plain, mode: ASYNCHRONOUS })
+    const [successor, other] = backups
+    world.advance(1000)
+    const staleDisk = near.node(successor).disk.copy()
+    send(near, SPLIT)
+    near.stop(primary)
+    near.stop(other)
+    // The log receives the successor's candidacies, but not its first renewal.
+    for (near.log.late = []; near.primary !== successor; near.run()) {
+      world.advance(100)
+      for (const { bytes, source } of near.log.late.splice(0)) near.put(bytes, source)
+    }
+    near.stop(successor)
+    near.node(successor).disk = staleDisk
+    near.log.late = undefined
+    for (const backup of backups) near.start(backup)
+    world.advance(5000)
+    expect(near.replica(successor).status.waits).toContain("its disk lacks writes")
+    expect(near.term(other)?.offer?.position).toBeGreaterThan(
+      near.term(successor)?.offer?.position ?? Infinity,
+    )
+  })
+
   it("is not begun by an asynchronous primary without that majority, which goes on serving", () => {
     const { world, near, backups } = held({ near: Plain, mode: ASYNCHRONOUS })
     for (const backup of backups) near.network.cut.add(backup)
