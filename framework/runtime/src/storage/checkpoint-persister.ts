@@ -22,6 +22,7 @@ import { ProbationMarker } from "./probation-marker.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
 import { processActorHeadroom } from "./memory-limits.ts"
+import type { WalFlush } from "./wal-flush.ts"
 
 /** How long a checkpoint is retained after a peer last requested it. */
 const PINNED_MS = 30_000
@@ -56,6 +57,8 @@ export class CheckpointPersister {
    */
   #pendingChanges: CheckpointChanges | undefined
   #writing: CheckpointWrite | undefined
+  /** The write that is committed, but not durable yet. The next one waits for it, so that the WAL stays bounded. */
+  #flushing: CheckpointWrite | undefined
   readonly #slicer = new TimeSlicer()
   #isScheduled = false
   #isErasing = false
@@ -266,7 +269,7 @@ export class CheckpointPersister {
     this.#isScheduled = true
     scheduleNextSlice(() => {
       this.#isScheduled = false
-      if (!this.#closed && !this.#isErasing) this.#write()
+      if (!this.#closed && !this.#isErasing && this.#flushing === undefined) this.#write()
     })
   }
 
@@ -274,21 +277,40 @@ export class CheckpointPersister {
   #write(): void {
     const writing = (this.#writing ??= this.#beginWriting())
     if (writing === undefined) return
-    const { changes, parts, written } = writing
     const slicer = processActorHeadroom() < Infinity ? urgentSlicer : this.#slicer
+    let flush: WalFlush | undefined
     try {
-      if (!slicer.runSlice(() => parts.next().done === true)) return this.#scheduleWrite()
+      const isDone = slicer.runSlice(() => {
+        const step = writing.parts.next()
+        if (step.done === true) flush = step.value
+        return step.done === true
+      })
+      if (!isDone) return this.#scheduleWrite()
     } catch (cause) {
-      this.#writing = undefined
-      this.#pendingChanges =
-        this.#pendingChanges === undefined ? changes : mergeCheckpointDeltas(changes, this.#pendingChanges)
-      const error = cause instanceof Error ? cause.message : String(cause)
-      return this.#onEvent({ event: "checkpoint-failed", partition: this.#partition, error })
+      return this.#fail(writing, cause)
     }
+    if (flush === undefined) return this.#finish(writing)
     this.#writing = undefined
+    this.#flushing = writing
+    flush.done.then(
+      () => this.#flushing === writing && this.#finish(writing),
+      (cause: unknown) => this.#flushing === writing && this.#fail(writing, cause),
+    )
+  }
+
+  #finish({ changes, written }: CheckpointWrite): void {
+    this.#writing = this.#flushing = undefined
     written?.()
     if (this.#pendingChanges !== undefined) this.#scheduleWrite()
     this.#onPersisted(changes.seq, this.#oldestPinned())
+  }
+
+  #fail({ changes }: CheckpointWrite, cause: unknown): void {
+    this.#writing = this.#flushing = undefined
+    this.#pendingChanges =
+      this.#pendingChanges === undefined ? changes : mergeCheckpointDeltas(changes, this.#pendingChanges)
+    const error = cause instanceof Error ? cause.message : String(cause)
+    this.#onEvent({ event: "checkpoint-failed", partition: this.#partition, error })
   }
 
   #beginWriting(): CheckpointWrite | undefined {
@@ -315,8 +337,8 @@ export class CheckpointPersister {
   /** Discards pending changes and rolls back any write in progress. */
   #dropChanges(): void {
     this.#pendingChanges = undefined
-    this.#writing?.parts.return()
-    this.#writing = undefined
+    this.#writing?.parts.return(undefined)
+    this.#writing = this.#flushing = undefined
   }
 
   /**
@@ -347,7 +369,7 @@ export class CheckpointPersister {
 /** A checkpoint write in progress. */
 interface CheckpointWrite {
   readonly changes: CheckpointChanges
-  readonly parts: Generator<void, void>
+  readonly parts: Generator<void, WalFlush | undefined>
   /**
    * Callback that records the checkpoint write in the metrics. Call it when the write completes. Undefined if
    * this write is not measured.

@@ -9,6 +9,10 @@ import { openSqlite } from "./sqlite.ts"
  */
 export type RowSizeCategory = "small" | "large"
 
+export function pageBytesOf(rows: RowSizeCategory): number {
+  return rows === "small" ? 4096 : 16_384
+}
+
 /**
  * Opens a checkpoint database, creating it if necessary. An existing file is not validated until it is read.
  */
@@ -30,7 +34,7 @@ function createDatabase(file: string, rows: RowSizeCategory): void {
   const database = openSqlite(unfinished)
   try {
     database.exec(`
-      PRAGMA page_size = ${rows === "small" ? 4096 : 16_384};
+      PRAGMA page_size = ${pageBytesOf(rows)};
       PRAGMA journal_mode = WAL;
       CREATE TABLE checkpoint (seq INTEGER PRIMARY KEY, log TEXT NOT NULL, header BLOB NOT NULL);
       CREATE TABLE row (bucket INTEGER NOT NULL, id TEXT NOT NULL, seq INTEGER NOT NULL, bytes BLOB,

@@ -11,7 +11,7 @@ import {
   type StagedBucket,
   type StagedCheckpoint,
 } from "@lockstep/replication"
-import { openDatabase, removeDatabase, type RowSizeCategory } from "./database.ts"
+import { openDatabase, removeDatabase, type RowSizeCategory, pageBytesOf } from "./database.ts"
 import {
   decodeRowId,
   ID_AS_BLOB_SQL,
@@ -26,9 +26,10 @@ import { Worker } from "node:worker_threads"
 import { FULL_FSYNC_SQL } from "./sqlite.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
+import { WalFlush } from "./wal-flush.ts"
 
 /**
- * Stores a replica's recent checkpoints of one partition in SQLite (`synchronous = FULL`), as versioned rows.
+ * Stores a replica's recent checkpoints of one partition in SQLite, as versioned rows.
  * Each checkpoint is written atomically.
  *
  * The store retains the latest checkpoint that the replicas are known to agree on, and all newer checkpoints.
@@ -53,6 +54,8 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
   #changed = new Map<number, ReadonlyArray<BucketChanges>>()
   /** Number of transactions begun. */
   #writes = 0
+  /** The latest flush of a large checkpoint. */
+  #flush: WalFlush | undefined
 
   /** Opens a partition's store in `directory`, creating the directory if necessary. */
   constructor(
@@ -80,6 +83,8 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     this.aside = isOther ? this.#swapInOwnFile(found) : undefined
     const newest = isOther ? this.#newest() : found
     if (newest === undefined) return undefined
+    // The last writer may have ended between a commit and its fsync.
+    if (existsSync(`${this.#file}-wal`)) fsyncPath(`${this.#file}-wal`)
     this.#findChanges()
     return { header: newest.header, rows: this.rows() }
   }
@@ -104,7 +109,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
    * of the other log's file, if any. That file remains until an operator deletes it.
    */
   #swapInOwnFile(found: HeaderRow | undefined): string | undefined {
-    this.#database.close()
+    this.close()
     const wanted = this.#asidePathOf(this.#logId)
     // A checkpoint at position 0 holds no data. Delete it, so it cannot overwrite a set-aside file that does.
     const aside = found === undefined || found.seq === 0 ? undefined : this.#asidePathOf(found.log)
@@ -162,24 +167,42 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     return new StoredCheckpoints(this.#statements).bucket(seq, index)
   }
 
-  /** Writes a checkpoint synchronously by running {@link writing} to completion. */
+  /** Writes a checkpoint at once. It is durable on return. */
   write(changes: CheckpointChanges, floor = 0): void {
-    for (const _ of this.writing(changes, floor));
+    for (const _ of this.#writing(changes, floor, "now"));
   }
 
   /**
    * Writes a checkpoint in one transaction, yielding between steps. The same transaction deletes old
    * checkpoints: it keeps the newest checkpoint at or below log position `floor`, and all later checkpoints.
    *
-   * The checkpoint is durable when the generator finishes. If the generator throws or is closed early,
-   * nothing is written. While the generator is suspended, the store may be read but not written.
+   * A small checkpoint is durable when the generator finishes. For a large one, the generator returns a flush that is
+   * still running. If the generator throws or is closed early, nothing is written. While the generator is suspended,
+   * the store may be read but not written.
    */
-  *writing(changes: CheckpointChanges, floor = 0): Generator<void, void> {
+  *writing(changes: CheckpointChanges, floor = 0): Generator<void, WalFlush | undefined> {
+    const isLarge = this.#estimateWalBytes(changes, floor) > WAL_BYTES_INLINE_MAX
+    yield* this.#writing(changes, floor, isLarge ? "by a flush" : "now")
+    if (!isLarge) return undefined
+    this.#flush?.join()
+    return (this.#flush = new WalFlush(this.#file))
+  }
+
+  /** Each row that is written or pruned may change a page of its own. */
+  #estimateWalBytes({ rows }: CheckpointChanges, floor: number): number {
+    let [count, bytes] = [rows.size, 0]
+    for (const row of rows.values()) bytes += row?.length ?? 0
+    for (const [seq, changed] of this.#changed)
+      if (seq <= floor) for (const { present, gone } of changed) count += present.length + gone.length
+    return bytes + Math.min(count * pageBytesOf(this.#rows), statSync(this.#file).size)
+  }
+
+  *#writing(changes: CheckpointChanges, floor: number, synced: Synced): Generator<void, void> {
     const { seq, header, rows, buckets } = changes
     const { setRow, setBucket, setCheckpoint } = this.#statements
     const changed = yield* groupByBucket(rows)
     let written = 0
-    this.#begin("now")
+    this.#begin(synced)
     try {
       for (const { bucket, present, gone } of changed)
         for (const id of [...present, ...gone]) {
@@ -288,7 +311,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
       if (!database.isOpen || writes !== this.#writes) throw new Error("the checkpoints changed meanwhile")
       fsyncPath(copy)
       const changed = new Map(this.#changed)
-      database.close()
+      this.close()
       try {
         // Closing deletes the WAL, unless another process has the file open. It must not meet the new file.
         if (existsSync(`${this.#file}-wal`)) throw new Error(`another process has opened ${this.#file}`)
@@ -309,7 +332,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
 
   /** Replaces an unreadable or untrusted database file with an empty one. */
   recreate(): void {
-    this.#database.close()
+    this.close()
     removeDatabase(this.#file)
     this.#open()
   }
@@ -340,6 +363,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
   }
 
   close(): void {
+    this.#flush?.join()
     this.#database.close()
   }
 
@@ -410,8 +434,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     }
   }
 
-  /** Runs `work` in a transaction. With `synced: "later"`, the commit does not wait for an fsync. */
-  #transaction(work: () => void, synced: "now" | "later" = "now"): void {
+  #transaction(work: () => void, synced: Synced = "now"): void {
     this.#begin(synced)
     try {
       work()
@@ -421,10 +444,9 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     }
   }
 
-  #begin(synced: "now" | "later"): void {
+  #begin(synced: Synced): void {
     this.#writes++
-    // `synchronous` is a setting of the connection, and is not stored in the file.
-    this.#database.exec(`PRAGMA synchronous = ${synced === "now" ? "FULL" : "NORMAL"}; BEGIN IMMEDIATE`)
+    this.#database.exec(`${SYNC_SQL[synced]}; BEGIN IMMEDIATE`)
   }
 
   /** Rolls back the open transaction, if any. After a disk error, SQLite has already rolled back. */
@@ -470,6 +492,18 @@ function* groupByBucket(rows: CheckpointChanges["rows"]): Generator<void, Readon
  * 0.5 ms.
  */
 const ROWS_PER_STEP = 128
+
+/** A larger commit is flushed in a thread. Below this size, the thread would cost more time than it saves. */
+const WAL_BYTES_INLINE_MAX = 16 * 1024 * 1024
+
+/** The settings of a commit, by the time at which it becomes durable. They are not stored in the file. */
+const SYNC_SQL = {
+  now: "PRAGMA synchronous = FULL; PRAGMA wal_autocheckpoint = 1000",
+  later: "PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 1000",
+  "by a flush": "PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0",
+}
+
+type Synced = keyof typeof SYNC_SQL
 
 export interface HeaderRow {
   readonly seq: number

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from "node:fs"
+import { existsSync, mkdtempSync, renameSync, rmSync, statSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
@@ -7,6 +7,7 @@ import type { Checkpoint, CheckpointChanges } from "@lockstep/replication"
 import { afterAll, describe, expect, it } from "vitest"
 import type { HostEvent } from "../../src/reports/host-event.ts"
 import { CheckpointPersister } from "../../src/storage/checkpoint-persister.ts"
+import { fileStemOf } from "../../src/storage/file-names.ts"
 
 const folder = mkdtempSync(join(tmpdir(), "lockstep-keeper-"))
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
@@ -31,7 +32,8 @@ function persister(at = partition++, logId = "log") {
     (event) => events.push(event),
     (seq) => kept.push(seq),
   )
-  return { persister: opened, events, kept, reopen: (log = logId) => persister(at, log) }
+  const file = join(folder, `${fileStemOf(of)}.sqlite`)
+  return { persister: opened, file, events, kept, reopen: (log = logId) => persister(at, log) }
 }
 
 function changes(seq: number, rows: Iterable<string>): CheckpointChanges {
@@ -109,6 +111,57 @@ describe("a checkpoint of many rows", () => {
     expect([next.kept, next.events]).toEqual([[], []])
     expect(restored(next.persister)).toEqual(["header 9", new Map()])
     next.persister.close()
+  })
+})
+
+describe("a checkpoint of many bytes", () => {
+  const BYTES = 20 * 1024 * 1024
+  const large = (seq: number): CheckpointChanges => ({
+    ...changes(seq, []),
+    rows: new Map([["large", Buffer.alloc(BYTES, `${seq}`)]]),
+  })
+
+  /** Resolves once the checkpoint is committed. Its flush has then only begun. */
+  async function committed(own: CheckpointPersister, seq: number): Promise<void> {
+    own.persist(large(seq))
+    while (own.headers.at(-1)?.seq !== seq) await new Promise(setImmediate)
+  }
+
+  it("is flushed in the background, and only then reported and followed by the next", async () => {
+    const { persister: own, kept, events, file } = persister()
+    await committed(own, 1)
+    expect(kept).toEqual([])
+    own.persist(changes(2, ["a"]))
+    await expect.poll(() => kept).toEqual([1, 2])
+    expect(statSync(file).size).toBeGreaterThan(BYTES)
+    expect(events).toEqual([])
+    own.close()
+  })
+
+  it("leaves no file open if the persister is closed during the flush, and is not reported", async () => {
+    const { persister: own, kept, events, file, reopen } = persister()
+    await committed(own, 1)
+    own.close()
+    expect(existsSync(`${file}-wal`)).toBe(false)
+    await sleep(100)
+    expect([kept, events]).toEqual([[], []])
+    const next = reopen().persister
+    expect(restored(next)?.[0]).toBe("header 1")
+    next.close()
+  })
+
+  it("is reported as failed if its flush fails, and written again with the next", async () => {
+    const { persister: own, kept, events, file } = persister()
+    own.persist(changes(1, ["a"]))
+    await expect.poll(() => kept).toEqual([1])
+    renameSync(`${file}-wal`, `${file}-away`)
+    await committed(own, 2)
+    await expect.poll(() => events).toMatchObject([{ event: "checkpoint-failed" }])
+    renameSync(`${file}-away`, `${file}-wal`)
+    own.persist(changes(3, ["b"]))
+    await expect.poll(() => kept).toEqual([1, 3])
+    expect([...(restored(own)?.[1].keys() ?? [])].toSorted()).toEqual(["a", "b", "large"])
+    own.close()
   })
 })
 

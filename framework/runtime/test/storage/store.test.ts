@@ -197,7 +197,7 @@ describe("a checkpoint store", () => {
     expect(Buffer.from(store.manifest(2)?.header ?? []).toString()).toBe("header 2")
     expect(Buffer.from(store.bucket(2, bucketOf("row 7")).get("row 7") ?? []).toString()).toBe("two")
     expect(Buffer.from(store.read("kept") ?? []).toString()).toBe("one")
-    parts.return()
+    parts.return(undefined)
     expect(store.manifest(3)).toBeUndefined()
     expect(read(store)).toEqual(["header 2", { ...rows("two"), kept: "one" }])
     // Simulate the process ending during a write.
