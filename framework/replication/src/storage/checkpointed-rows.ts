@@ -42,6 +42,8 @@ const LOG_ENTRIES_MAX = 10_000
 const PERSIST_TIMEOUT_TICKS = 40
 /** Default number of committed records between checkpoints. */
 const CHECKPOINT_EVERY = 1000
+/** Moving this many stored rows to the cache takes a few milliseconds. */
+const RELEASED_ROWS_PER_STEP = 2048
 
 /**
  * How far a checkpoint reaches. `position` is the last record of the replica's local journal that the
@@ -90,6 +92,8 @@ export class CheckpointedRows {
   #bytes = 0
   #logBytes = 0
   #partial: IncrementalCheckpoint | undefined
+  /** The remaining steps that move the rows of the last stored checkpoint to the cache. */
+  #releasing: ReturnType<DirtyRows["release"]> | undefined
   /**
    * True while the next step of the checkpoint in progress is scheduled but has not run yet. The replica
    * schedules a step by emitting a `Continue` output, and runs the step when the host sends back a `Continue`
@@ -293,7 +297,7 @@ export class CheckpointedRows {
    * false for a replica without a disk, which keeps all rows in memory.
    */
   isDue({ position, log }: CheckpointedPositions): boolean {
-    if (this.#options.shelf === undefined || this.#isPersisting) return false
+    if (this.#options.shelf === undefined || this.#isPersisting || this.#releasing !== undefined) return false
     if (this.#rows.changedCount >= this.#headroom) return true
     return this.wantsCheckpoint || this.#progress(position) >= 1 || log - this.#taken.log >= LOG_ENTRIES_MAX
   }
@@ -303,6 +307,7 @@ export class CheckpointedRows {
    * and must return the checkpoint's encoded header.
    */
   begin(extent: CheckpointedPositions, seal: (root: Digest) => Buffer): void {
+    invariant(this.#releasing === undefined, "a checkpoint begins only when it is due")
     const { position } = extent
     const [rows, buckets, tree] = [this.#rows.take(), this.#buckets, this.#tree]
     this.#buckets = new Map()
@@ -332,18 +337,19 @@ export class CheckpointedRows {
    * progress. After returning true, returns false until `proceed()` is called.
    */
   needsContinue(): boolean {
-    if (this.#partial === undefined || this.#isContinuePending) return false
+    if ((this.#partial ?? this.#releasing) === undefined || this.#isContinuePending) return false
     return (this.#isContinuePending = true)
   }
 
   /**
    * Runs the next step of the checkpoint in progress, by hashing more of its rows. The step is sized so that
-   * this checkpoint finishes before the next checkpoint is due. Call this when the replica receives a
-   * `Continue` input.
+   * this checkpoint finishes before the next checkpoint is due. Once the checkpoint is stored, the steps
+   * release its rows. Call this when the replica receives a `Continue` input.
    */
   proceed(position: number): void {
     this.#isContinuePending = false
     this.#partial?.proceed(this.#rowsAtATime, this.#progress(position))
+    this.#release()
   }
 
   /** Records that the checkpoint at `position` is on disk. Returns false if that was already known. */
@@ -357,10 +363,19 @@ export class CheckpointedRows {
     }
     this.#lastPersisted = { ...kept, before: this.#lastPersisted.position }
     this.#keys.reset()
-    const rows = this.#rows.persisted(position).filter(([id]) => isActorRowId(id))
-    if (this.#headroom < Infinity) this.#cache.shrink()
-    for (const [id, bytes] of inOneBuffer(rows)) this.#cache.set(id, bytes)
+    const isLowOnMemory = this.#headroom < Infinity
+    if (isLowOnMemory) this.#cache.shrink()
+    this.#releasing = this.#rows.release(position, isLowOnMemory ? Infinity : RELEASED_ROWS_PER_STEP)
+    this.#release()
     return true
+  }
+
+  #release(): void {
+    const step = this.#releasing?.next()
+    if (step === undefined) return
+    if (step.done === true) this.#releasing = undefined
+    for (const [id, bytes] of inOneBuffer(step.value.filter((row) => isActorRowId(row[0]))))
+      this.#cache.set(id, bytes)
   }
 
   /**

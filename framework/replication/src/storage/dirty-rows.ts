@@ -18,6 +18,8 @@ interface Row {
   isChanged: boolean
 }
 
+type ReleasedRows = ReadonlyArray<readonly [id: string, bytes: Uint8Array]>
+
 /**
  * The rows that differ from the last checkpoint on disk. Uncommitted values are kept separately, so that they
  * can be rolled back. A row that changes repeatedly keeps its map entry, because deleting and re-adding
@@ -125,19 +127,23 @@ export class DirtyRows {
   }
 
   /**
-   * Call when the checkpoint at `position` has reached the disk. Removes from memory the committed values
-   * that this checkpoint contains, and returns them.
+   * Removes from memory the committed values that the checkpoint at `position` has stored, and yields them. Each step
+   * visits up to `rowsPerStep` rows, and the last one is returned. `take()` must wait for the last step.
    */
-  persisted(position: number): ReadonlyArray<readonly [id: string, bytes: Uint8Array]> {
-    const persisted: Array<readonly [string, Uint8Array]> = []
+  *release(position: number, rowsPerStep: number): Generator<ReleasedRows, ReleasedRows> {
+    let released: Array<readonly [string, Uint8Array]> = []
+    let visited = 0
     for (const row of this.#rows.values()) {
       if (row.bytes !== undefined && row.position <= position && !row.isChanged) {
-        persisted.push([row.id, row.bytes])
+        released.push([row.id, row.bytes])
         row.bytes = undefined
       }
       if (isIdle(row)) this.#rows.delete(row.id)
+      if (++visited % rowsPerStep !== 0) continue
+      yield released
+      released = []
     }
-    return persisted
+    return released
   }
 
   #add(id: string): Row {

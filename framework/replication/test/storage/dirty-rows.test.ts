@@ -48,7 +48,8 @@ class Pair {
   persist(): void {
     for (const [id, bytes] of this.#onItsWay) this.#shelf.set(id, bytes)
     this.#onItsWay.clear()
-    for (const [id, bytes] of this.rows.persisted(this.#taken)) expect(this.#shelf.get(id)).toBe(bytes)
+    for (const [id, bytes] of this.rows.release(this.#taken, Infinity).next().value)
+      expect(this.#shelf.get(id)).toBe(bytes)
     this.#persisted = this.#taken
   }
 

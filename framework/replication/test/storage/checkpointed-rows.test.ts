@@ -1,0 +1,36 @@
+import { actorRowId } from "@lockstep/actor"
+import { expect, it } from "vitest"
+import type { ReplicaOptions } from "../../src/protocol/mode.ts"
+import { CheckpointedRows } from "../../src/storage/checkpointed-rows.ts"
+
+const IDS = Array.from({ length: 5000 }, (_, i) => actorRowId("Counter", `k${i}`))
+const [LAST = ""] = IDS.toReversed()
+const rowOf = (value: number) => Uint8Array.of(1, value)
+
+it("releases the rows of a large checkpoint in steps, and keeps the changes between them", () => {
+  const stored = new Map<string, Uint8Array | undefined>()
+  const shelf = { read: (id: string) => stored.get(id), rows: () => [] }
+  const rows = new CheckpointedRows({ shelf } as unknown as ReplicaOptions)
+  const extent = { position: 1, log: 0 }
+  const runSteps = (): number => {
+    let steps = 0
+    for (; rows.needsContinue(); steps++) {
+      rows.proceed(1)
+      for (const [id, bytes] of rows.complete()?.rows ?? []) stored.set(id, bytes)
+    }
+    return steps
+  }
+  for (const id of IDS) rows.change(id, rowOf(1), 1)
+  rows.begin(extent, () => Buffer.of())
+  runSteps()
+
+  rows.persisted(1)
+  rows.change(LAST, rowOf(2), 1)
+  rows.wantsCheckpoint = true
+  expect(rows.isDue(extent)).toBe(false)
+  expect(runSteps()).toBe(2)
+
+  expect(rows.isDue(extent)).toBe(true)
+  expect(Array.from(rows.all(), ([id]) => id)).toEqual([LAST])
+  expect(IDS.map((id) => rows.get(id)?.[1])).toEqual(IDS.map((id) => (id === LAST ? 2 : 1)))
+})
