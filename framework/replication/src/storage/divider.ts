@@ -1,6 +1,7 @@
 import { type Partition, type Partitioning } from "@lockstep/core"
 import type { CheckpointChanges } from "../protocol/checkpoint.ts"
 import type { SplitView } from "../protocol/status.ts"
+import { CatchUpRounds } from "./catch-up-rounds.ts"
 import { Division, type DivisionPlan, type Share } from "./division.ts"
 import type { CheckpointTransferSource } from "./transfer-replies.ts"
 
@@ -11,6 +12,8 @@ export type DividerOutput =
   | { readonly _tag: "Write"; readonly child: Partition; readonly rows: CheckpointChanges["rows"] }
   /** Give each checkpoint its header, and make it the child's, unless the child has a checkpoint by now. */
   | { readonly _tag: "Complete"; readonly shares: ReadonlyArray<Share> }
+  /** Give the protocol a `Checkpoint` input. */
+  | { readonly _tag: "Checkpoint" }
   /** Call `step()` again soon. */
   | { readonly _tag: "Continue" }
 
@@ -21,9 +24,17 @@ interface DividerOptions extends Pick<DivisionPlan, "parent"> {
   readonly rowsPerStep: number
 }
 
+/** The work that a replica's other parts want from a divider. */
+interface Wanted {
+  /** The partitioning that an operator wants to be prepared. */
+  readonly requested: Partitioning | undefined
+  /** Whether a child of a partition that has divided has no checkpoint on this replica. */
+  readonly lacksCheckpoint: boolean
+}
+
 /**
  * Decides when one replica derives the children of one of its partitions, and does so. It watches one instance of the
- * replica protocol, changes nothing in it, and can be discarded at any time.
+ * replica protocol, asks it only for checkpoints, and can be discarded at any time.
  */
 export class Divider {
   readonly #options: DividerOptions
@@ -32,6 +43,8 @@ export class Divider {
   #storedSeq: number
   /** The scan needs a stored checkpoint at or after `scansFrom`. */
   #running: { readonly division: Division; scansFrom: number; hasCaughtUp: boolean } | undefined
+  /** Set while an operator wants the partition to be prepared. */
+  #rounds: CatchUpRounds | undefined
 
   constructor(options: DividerOptions) {
     this.#options = options
@@ -40,13 +53,15 @@ export class Divider {
 
   /** The number of partitions for which only the last changes remain to be done. */
   get preparedFor(): number | undefined {
-    return this.#running?.hasCaughtUp === true ? this.#running.division.plan.to : undefined
+    const isPrepared = this.#running?.hasCaughtUp === true && this.#rounds?.hasConverged === true
+    return isPrepared ? this.#running?.division.plan.to : undefined
   }
 
   /** Call it for every `Persist` output of the protocol. */
   taken(changes: CheckpointChanges): void {
     this.#takenSeq = changes.seq
     this.#running?.division.follow(changes)
+    this.#rounds?.taken(changes.rows.size)
   }
 
   /** Call it for every `Persisted` input of the protocol. */
@@ -54,14 +69,18 @@ export class Divider {
     this.#storedSeq = seq
   }
 
-  /**
-   * Does a small part of the work. `requested` is the partitioning that an operator wants to be prepared.
-   * `lacksCheckpoint` tells whether a child of a partition that has divided has no checkpoint on this replica.
-   */
-  step(
-    view: SplitView | undefined,
-    wanted: { readonly requested: Partitioning | undefined; readonly lacksCheckpoint: boolean },
-  ): ReadonlyArray<DividerOutput> {
+  /** Does a small part of the work. Call it regularly, with a reading of a monotonic clock. */
+  step(view: SplitView | undefined, wanted: Wanted, nowMs: number): ReadonlyArray<DividerOutput> {
+    const isRequested = view !== undefined && (wanted.requested?.partitions ?? 0) > view.partitions
+    const rounds = (this.#rounds = isRequested ? (this.#rounds ?? new CatchUpRounds()) : undefined)
+    const outputs = this.#derive(view, rounds?.mayScan ? wanted : { ...wanted, requested: undefined })
+    const isIdle = outputs.length === 0 && view?.state.phase._tag !== "Divided"
+    return isIdle && rounds?.isDue(this.#running?.hasCaughtUp === true, nowMs)
+      ? [{ _tag: "Checkpoint" }]
+      : outputs
+  }
+
+  #derive(view: SplitView | undefined, wanted: Wanted): ReadonlyArray<DividerOutput> {
     const counts = view && countsOf(view, wanted)
     const plan = this.#running?.division.plan
     if (
@@ -102,7 +121,7 @@ export class Divider {
 /** Once pruning has begun, enough replicas have stored each child, and the others fetch it from them. */
 function countsOf(
   { state: { phase }, partitions }: SplitView,
-  { requested, lacksCheckpoint }: Parameters<Divider["step"]>[1],
+  { requested, lacksCheckpoint }: Wanted,
 ): Omit<DivisionPlan, "parent"> | undefined {
   if (phase._tag === "Divided") {
     const { from, to, tags } = phase.attempt

@@ -1,3 +1,4 @@
+import type { Partitioning } from "@lockstep/core"
 import {
   type CheckpointChanges,
   Divider,
@@ -9,7 +10,6 @@ import { ShareFiles } from "../storage/share-files.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { scheduleNextSlice, TimeSlicer } from "../timing/time-slicer.ts"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
-import { type Partitioning } from "@lockstep/core"
 
 /** The replica's other partitions, as a partition that divides sees them. */
 export interface Nursery {
@@ -44,8 +44,6 @@ export class PartitionDivider {
   readonly #setup: DividerSetup
   readonly #files: ShareFiles
   #divider: Divider | undefined
-  /** Set while an operator wants the partition to be prepared. */
-  #rounds: CatchUpRounds | undefined
   /** Set while a slice is scheduled, or the children are being installed. */
   #isBusy = false
   #pausedUntilMs = 0
@@ -58,7 +56,7 @@ export class PartitionDivider {
   }
 
   get preparedFor(): number | undefined {
-    return this.#rounds?.hasConverged === true ? this.#divider?.preparedFor : undefined
+    return this.#divider?.preparedFor
   }
 
   /** Call it for each new instance of the protocol, before its first step. */
@@ -73,7 +71,6 @@ export class PartitionDivider {
 
   taken(changes: CheckpointChanges): void {
     this.#divider?.taken(changes)
-    this.#rounds?.taken(changes.rows.size)
     this.wake()
   }
 
@@ -97,16 +94,14 @@ export class PartitionDivider {
     const { place, nursery, onError } = this.#setup
     const [view, divider] = [this.#isClosed ? undefined : this.#setup.view(), this.#divider]
     const isAwaited = view !== undefined && nursery.lacksCheckpoint(place.partition, view)
-    const { requested } = nursery
-    const isRequested = view !== undefined && (requested?.partitions ?? 0) > view.partitions
-    const rounds = (this.#rounds = isRequested ? (this.#rounds ?? new CatchUpRounds()) : undefined)
-    const wanted = { requested: rounds?.mayScan ? requested : undefined, lacksCheckpoint: isAwaited }
+    const wanted = { requested: nursery.requested, lacksCheckpoint: isAwaited }
     let last: DividerOutput | undefined
     try {
       if (!this.#isClosed)
         SLICERS[isAwaited ? "divided" : "preparing"].runSlice(() => {
           last = undefined
-          for (const output of divider?.step(view, wanted) ?? []) this.#carryOut((last = output))
+          for (const output of divider?.step(view, wanted, performance.now()) ?? [])
+            this.#carryOut((last = output))
           return last?._tag !== "Continue"
         })
       if (last?._tag === "Complete") {
@@ -116,13 +111,11 @@ export class PartitionDivider {
     } catch (cause) {
       this.#pausedUntilMs = performance.now() + RETRY_MS
       if (!this.#isClosed) onError(`cannot derive the new partitions: ${String(cause)}`)
-      divider?.step(undefined, wanted)
+      divider?.step(undefined, wanted, performance.now())
       this.#files.discard()
     }
     this.#isBusy = false
-    const isIdle = last?._tag !== "Continue" && view?.state.phase._tag !== "Divided"
-    if (isIdle && rounds?.isDue(divider?.preparedFor !== undefined, performance.now()))
-      this.#setup.requestCheckpoint()
+    if (last?._tag === "Checkpoint") this.#setup.requestCheckpoint()
     // No input announces that the split has become final.
     if (last?._tag === "Continue" || isAwaited) this.wake()
   }
@@ -130,36 +123,5 @@ export class PartitionDivider {
   #carryOut(output: DividerOutput): void {
     if (output._tag === "Write") this.#files.write(output.child, output.rows)
     else if (output._tag === "Discard") this.#files.discard()
-  }
-}
-
-const ROUND = { rowsMax: 2000, countMax: 5, intervalMs: 500 }
-
-/**
- * A divider sees only checkpoints, and the rows that have changed since the last one may be many. So the replica takes
- * one before the scan, and further ones after it, until one is small or the callers change rows too quickly for that.
- */
-class CatchUpRounds {
-  mayScan = false
-  hasConverged = false
-  /** The number of checkpoints since the divider first caught up. */
-  #count: number | undefined
-  #lastRows = Infinity
-  #requestedMs = -Infinity
-
-  taken(rows: number): void {
-    this.mayScan = true
-    if (this.#count === undefined || rows > ROUND.rowsMax) this.#requestedMs = -Infinity
-    if (this.#count !== undefined) [this.#count, this.#lastRows] = [this.#count + 1, rows]
-  }
-
-  /** Call it whenever the divider has nothing to do. Returns whether to request a checkpoint. */
-  isDue(hasCaughtUp: boolean, nowMs: number): boolean {
-    if (!hasCaughtUp && this.mayScan) return false
-    if (hasCaughtUp) this.#count ??= 0
-    this.hasConverged ||= this.#lastRows <= ROUND.rowsMax || (this.#count ?? 0) >= ROUND.countMax
-    if (nowMs < this.#requestedMs + ROUND.intervalMs) return false
-    this.#requestedMs = nowMs
-    return true
   }
 }

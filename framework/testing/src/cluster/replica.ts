@@ -202,7 +202,7 @@ export class SimulatedReplica {
    * Delivers an operator's request to the replica. The request is to hand over the primary role, to adopt a
    * new roster, or to stop gracefully.
    */
-  request(input: ReplicaInput & { readonly _tag: "HandOver" | "Leave" | "Roster" }): void {
+  request(input: ReplicaInput & { readonly _tag: "Checkpoint" | "HandOver" | "Leave" | "Roster" }): void {
     this.#receive("a request", () => this.#step(input))
   }
 

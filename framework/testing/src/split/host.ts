@@ -223,7 +223,8 @@ export class DividingHost {
     const children = phase?._tag === "Divided" ? childrenOf(this.partition, phase.attempt) : []
     const epoch = phase?._tag === "Divided" ? phase.handover.roster.epoch : 0
     const lacksCheckpoint = children.some((child) => this.#hostOf(child).#needsShare(epoch))
-    for (const output of this.#divider?.step(view, { requested: machine.requested, lacksCheckpoint }) ?? [])
+    const wanted = { requested: machine.requested, lacksCheckpoint }
+    for (const output of this.#divider?.step(view, wanted, this.world.schedule.nowMs) ?? [])
       this.#carryOut(output)
   }
 
@@ -247,6 +248,8 @@ export class DividingHost {
           child.reread()
         }
         return this.#unfinished.clear()
+      case "Checkpoint":
+        return this.replica.request({ _tag: "Checkpoint", reason: "split" })
       case "Continue":
         return this.divideSoon()
     }
