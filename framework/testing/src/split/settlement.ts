@@ -47,7 +47,6 @@ export class SplitSettlement {
     const isSplit =
       this.until("an operator lifts the limits and pauses", () => this.#liftLimits()) &&
       this.#completeSplits() &&
-      this.until("an operator lifts the limits and pauses", () => this.#liftLimits()) &&
       this.until("every move and rollout ends", () => groups.flatMap(unfinishedChangesOf))
     const audit = isSplit && this.#awaitCallers() && this.#awaitDelivery() ? this.#audit() : undefined
     if (audit !== undefined)
@@ -123,8 +122,10 @@ export class SplitSettlement {
     const deployment = this.#deployment
     const running = new Map<SimulatedGroup, SimulatedSplitCommand>()
     const plan = { kind: "split", holdMsMax: 10_000, graceMs: 300, lifeMs: EFFECTIVELY_UNLIMITED } as const
-    return this.until("every split ends after the faults", () =>
-      deployment.groups.flatMap((group) => {
+    return this.until("every split ends after the faults", () => [
+      // A child inherits its parent's pause, and can be resumed only once it runs.
+      ...this.#liftLimits(),
+      ...deployment.groups.flatMap((group) => {
         const { last } = running.get(group) ?? {}
         if (last?._tag === "Wait") return `${group.name} is ${last.stage}: ${last.why}`
         const isComplete = last?.partitions === group.monitor.count && group.published === last.partitions
@@ -132,7 +133,7 @@ export class SplitSettlement {
         running.set(group, deployment.split(group, { ...plan, partitions: group.plan.wanted }))
         return `${group.name} has ${last?.partitions} partitions: ${last?.why}`
       }),
-    )
+    ])
   }
 
   /** A pending call could otherwise execute during the audit. */
