@@ -43,6 +43,7 @@ export {
   checkReadsLinks,
   describeLinks,
   linkChangeOf,
+  prepareLinkChange,
   linkGroups,
   type LinkGroupsOptions,
 } from "./messaging/link-groups.ts"

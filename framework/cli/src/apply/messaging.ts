@@ -9,6 +9,7 @@ import {
   describeLinks,
   enableWorkflows,
   linkChangeOf,
+  prepareLinkChange,
   MessagingRefused,
   MessagingUnconfirmed,
   type OutboxChangeSource,
@@ -217,7 +218,7 @@ async function changeLinks(
   const dropped = new Set(removed)
   await change(deployment, ({ settings }) => {
     for (const { group } of settings.links) if (!names.includes(group)) dropped.add(group)
-    return linkChangeOf(settings.links, links)
+    return prepareLinkChange(connection, settings.links, links)
   })
   const waiting = dropped.size === 0 ? [] : await findUndelivered(deployment, [...dropped])
   if (waiting.length > 0)

@@ -10,7 +10,7 @@ import {
 import type { Link, OutboxChange } from "@lockstep/replication"
 import { enableWorkflows, checkSupport } from "./enable-workflows.ts"
 import { changeOutbox, MessagingRefused, noMessagingError, readGroupProfile, readOutboxes } from "./outbox.ts"
-import { checkNoSplit } from "../split/split-state.ts"
+import { checkNoSplit, findUnsettledSplit } from "../split/split-state.ts"
 
 /** Options for {@link linkGroups}. */
 export interface LinkGroupsOptions extends Omit<ConnectionOptions, "name"> {
@@ -68,7 +68,7 @@ export async function linkGroups(options: LinkGroupsOptions): Promise<void> {
       group,
       deadlineMs,
       change: ({ settings }) =>
-        linkChangeOf(settings.links, [
+        prepareLinkChange(connection, settings.links, [
           ...settings.links.filter((link) => !names.includes(link.group)),
           ...links.filter((link) => link.group !== group),
         ]),
@@ -124,6 +124,25 @@ export function linkChangeOf(
 ): OutboxChange | undefined {
   const links = wanted.toSorted((a, b) => (a.group < b.group ? -1 : 1))
   return isDeepStrictEqual(current, links) ? undefined : { _tag: "Link", links }
+}
+
+/**
+ * Like {@link linkChangeOf}, but checks each count that it would lower. A split may have raised that count since
+ * `wanted` was read. A later split changes the revision of `current`, which voids the change.
+ */
+export async function prepareLinkChange(
+  connection: Connection,
+  current: ReadonlyArray<Link>,
+  wanted: ReadonlyArray<Link>,
+): Promise<OutboxChange | undefined> {
+  const checked = wanted.map(async (link) => {
+    const known = current.find(({ group }) => group === link.group)?.partitions ?? 0
+    if (known <= link.partitions) return link
+    const descriptor = await describeGroup(connection, link.group)
+    const split = await findUnsettledSplit(connection, descriptor)
+    return { ...link, partitions: split?.group === link.group ? known : descriptor.partitions }
+  })
+  return linkChangeOf(current, await Promise.all(checked))
 }
 
 /** Throws MessagingRefused unless all groups are signed by one authority, or none is signed. */

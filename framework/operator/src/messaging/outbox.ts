@@ -32,7 +32,9 @@ export interface CommittedOutbox {
 }
 
 /** A change, or a function that derives it from a partition's outbox and returns undefined if none is needed. */
-export type OutboxChangeSource = OutboxChange | ((outbox: CommittedOutbox) => OutboxChange | undefined)
+export type OutboxChangeSource =
+  | OutboxChange
+  | ((outbox: CommittedOutbox) => OutboxChange | undefined | Promise<OutboxChange | undefined>)
 
 /**
  * An operation on the links, channels or runs of a group is impossible.
@@ -197,7 +199,7 @@ class OutboxOperator implements Disposable {
   async change(partition: Partition, source: OutboxChangeSource): Promise<boolean> {
     let outbox = await this.read(partition)
     for (let isRepeated = false; ; isRepeated = true) {
-      const change = typeof source === "function" ? source(outbox) : source
+      const change = typeof source === "function" ? await source(outbox) : source
       if (change === undefined) return isRepeated
       const [revision, id] = [outbox.settings.revision + 1, randomUUID()]
       const entry = encodeMessagingEntry({ _tag: "Change", revision, id, change })

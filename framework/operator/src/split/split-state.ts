@@ -72,16 +72,23 @@ export function unsettledSplitOf({
   }
 }
 
-/** Rejects with SplitPending if the replicas report an unsettled split. An operator that may not ask them goes on. */
+/** Rejects with SplitPending if the replicas report an unsettled split. */
 export async function checkNoSplit(connection: Connection, descriptor: GroupDescriptor): Promise<void> {
-  const { group, rosters } = descriptor
+  const split = await findUnsettledSplit(connection, descriptor)
+  if (split !== undefined) throw new SplitPending(split)
+}
+
+/** Asks the group's replicas. An operator that may not ask them finds nothing. */
+export async function findUnsettledSplit(
+  connection: Connection,
+  { group, rosters }: GroupDescriptor,
+): Promise<UnsettledSplit | undefined> {
   const reports = await ask(STATUS, { connection, group }, undefined, {
     timeoutMs: REPORT_TIMEOUT_MS,
     validate: (report) => (Array.isArray(report.partitions) && report.mode.kind !== "" ? report : undefined),
     isEnough: (answers) => rosters.every(({ voters }) => voters.every((voter) => answers.has(voter))),
   })
-  const split = unsettledSplitOf({ group, rosters, replicas: reports.values() })
-  if (split !== undefined) throw new SplitPending(split)
+  return unsettledSplitOf({ group, rosters, replicas: reports.values() })
 }
 
 /** Returns the number of equal reports that one correct replica is among. Most replicas state it truly. */
