@@ -105,7 +105,7 @@ export class SplitOperator {
   /** The time of each action's last execution, and of the start of each wait. */
   readonly #timesMs = new Map<string, number>()
   #nowMs = 0
-  /** The attempt that this operator has begun, and the last reason that it could not be decided. */
+  /** The attempt that this operator has begun, and the reason to give if it ends without a split. */
   #own: { readonly number: number; why: string } | undefined
 
   constructor(options: SplitOperatorOptions) {
@@ -171,7 +171,6 @@ export class SplitOperator {
       ...members.flatMap((member) => whyUndrained(member, attempt) ?? []),
       ...(unready?._tag === "Wait" ? [unready.why] : []),
     ]
-    if (why !== undefined && this.#own?.number === number) this.#own.why = why
     const isWanted = to === this.#options.partitions && tags === this.#options.tags
     if (isWanted && why === undefined) {
       const split = append(first, { _tag: "Split", attempt: number })
@@ -179,10 +178,14 @@ export class SplitOperator {
     }
     // Two linked groups that split at once would wait for each other, so the one with the later name gives way.
     const yields = members.some(({ facts }) => facts?.hold !== undefined && facts.hold.group < group)
-    if (!isWanted || yields || this.#waitedMs(`hold ${number}`) >= this.#options.holdMsMax)
+    if (!isWanted || yields || this.#waitedMs(`hold ${number}`) >= this.#options.holdMsMax) {
+      if (this.#own?.number === number)
+        this.#own.why =
+          isWanted && why !== undefined ? why : "another operator has asked for other partitions"
       return wait("holding", "partition 0 has not cancelled the attempt", [
         append(first, { _tag: "Release", group, attempt: number, partitions: from, tags }),
       ])
+    }
     const holds = unheld.map(({ address }) => append(address, { _tag: "Hold", attempt }))
     const actions = [...holds, ...(unready?._tag === "Wait" ? unready.actions : [])]
     return wait("holding", why ?? "", actions)
