@@ -13,6 +13,7 @@ const KEYS = Array.from({ length: 16 }, (_, i) => `k${i}`)
 })
 class Post {
   sent = 0
+  stamps = 0
   received: Array<number> = []
 
   @Command()
@@ -27,6 +28,12 @@ class Post {
     this.received.push(serial)
   }
 
+  @Command()
+  async stamp(): Promise<number> {
+    await sleep(1000)
+    return ++this.stamps
+  }
+
   @Query()
   read(): Array<number> {
     return this.received
@@ -38,6 +45,16 @@ it("a primary-backup group splits twice under load, and keeps its calls and mess
   const { servers } = group
   await using client = await connect({ servers })
   const posts = KEYS.map((key) => client.actor(Post, key))
+  await using hasty = await connect({ servers, limits: { deadlineMs: 500 } })
+  const failures = await Promise.all(
+    KEYS.map((key) =>
+      hasty
+        .actor(Post, key)
+        .stamp()
+        .catch((error) => error),
+    ),
+  )
+  expect(failures).toMatchObject(KEYS.map(() => ({ _tag: "OutcomeUnknown" })))
   const load = { rounds: 0, isOver: false }
   const loading = (async () => {
     while (!load.isOver) {
@@ -51,6 +68,8 @@ it("a primary-backup group splits twice under load, and keeps its calls and mess
   load.isOver = true
   await loading
 
+  // Only the parent knows the outcomes of these calls, also for the actors that have moved.
+  await expect.poll(() => Promise.all(failures.map((error) => hasty.retry(error)))).toEqual(KEYS.map(() => 1))
   const serials = Array.from({ length: load.rounds }, (_, i) => i + 1)
   await expect
     .poll(() => Promise.all(posts.map((post) => post.read())), { timeout: 10_000 })

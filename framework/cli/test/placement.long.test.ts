@@ -197,10 +197,11 @@ it("an upgrade restarts replicas together that share no partition, and keeps the
   await expectBalances()
 }, 300_000)
 
-it("a backup is restored, and lost logs are rebuilt from the replicas", async () => {
+it("a backup is restored and split, and lost logs are rebuilt from the replicas", async () => {
   await bank.succeed("backup", "bank.backup")
   await bank.succeed("restore", "bank.backup", "--replace")
-  await bank.succeed("apply")
+  await writeManifest(project, { ...withPool(3, 4, 5, 6, 7, 8), partitions: 6 })
+  expect(await bank.succeed("apply")).toContain("tills: split 3 partitions into 6")
   await expectBalances()
 
   const servers = ["n0", "n1", "n2"].map((name) => `server-${name}`)
@@ -208,7 +209,7 @@ it("a backup is restored, and lost logs are rebuilt from the replicas", async ()
   for (const folder of globSync(project.path("data/**/jetstream"))) rmSync(folder, { recursive: true })
   supervisor.start(...servers)
   expect(await bank.succeed("restore", "--from-replicas", "--accept-loss")).toMatch(
-    /tills\/2: .* No acknowledged write is lost/,
+    /tills\/5: .* No acknowledged write is lost/,
   )
   await bank.succeed("apply")
   await expectBalances()

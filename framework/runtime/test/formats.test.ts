@@ -5,6 +5,7 @@ import { join } from "node:path"
 import { primaryBackup, stateMachine } from "@lockstep/replication"
 import { Command, Query, Replicated } from "@lockstep/actor"
 import { startServer } from "@lockstep/nats"
+import { splitGroup } from "lockstep"
 import { expect, it } from "vitest"
 import { connect, host } from "../src/index.ts"
 import { caughtUp } from "../../../test/groups/hosts.ts"
@@ -36,7 +37,7 @@ class Primary extends Deposits {}
 it.each([
   { group: "voted", actor: Voted },
   { group: "primary", actor: Primary },
-])("opens data stored in format 1: $group", async ({ group, actor }) => {
+])("opens data stored in format 1, and splits it: $group", async ({ group, actor }) => {
   const folder = mkdtempSync(join(tmpdir(), "lockstep-format-"))
   try {
     execFileSync("tar", ["-xzf", join(import.meta.dirname, "formats/1.tar.gz"), "-C", folder])
@@ -63,6 +64,10 @@ it.each([
       expect(cents).toBe(176n + deposited)
       expect(notes.slice(0, 11)).toEqual(numbers.map((number) => [`note ${number} é`, BigInt(number)]))
       expect(await first.deposit(1n, "note of today")).toBe(177n + deposited)
+      const readAll = () => Promise.all(["k0", "k1", "k2"].map((key) => client.actor(actor, key).entries()))
+      const before = await readAll()
+      await splitGroup({ servers: server.url, group, partitions: 4 })
+      expect(await readAll()).toEqual(before)
       await Promise.all(hosts.map((running) => running.drain()))
     }
   } finally {
