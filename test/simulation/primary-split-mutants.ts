@@ -57,7 +57,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "this.#facts.position <= this.#state.store.committed",
     replace: "true",
     mode,
-    seed: 0,
+    seed: 2,
     seedsMax: 1000,
   },
   {
@@ -77,7 +77,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "if (message !== undefined)",
     replace: "if (message === null)",
     mode,
-    seed: 21,
+    seed: 415,
     seedsMax: 1000,
   },
   {
@@ -87,7 +87,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "this.#interrupt([...sync, ...async])",
     replace: "for (const each of [sync, async]) each.clear()",
     mode,
-    seed: 21,
+    seed: 276,
     seedsMax: 1000,
   },
   {
@@ -117,7 +117,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: " || this.#hasInheritedHeld",
     replace: "",
     mode,
-    seed: 207,
+    seed: 59,
     seedsMax: 1000,
   },
   {
@@ -129,5 +129,16 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     mode,
     seed: 11,
     seedsMax: 1000,
+  },
+  {
+    name: "unknown-outcome-rerouted",
+    bug: "after an unknown outcome, a client reads the count and retries in the actor's new partition",
+    file: "testing/src/split/client.ts",
+    find: "    const partition = this.#sentTo.get(command.id)\n",
+    replace:
+      "    const partition = this.#sentTo.get(command.id)\n    this.#map = this.#connect()\n    if (partition !== this.#map.partitionOf(command)) return this.invoke(command, settle)\n",
+    mode: "primary-backup-splits",
+    seed: 15,
+    seedsMax: 500,
   },
 ]

@@ -27,7 +27,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "heldFor === group || heldFor ===",
     replace: "heldFor ===",
     mode: "splits",
-    seed: 2,
+    seed: 0,
     seedsMax: 500,
   },
   {
@@ -37,7 +37,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "heldFor === group || heldFor === this.address.group",
     replace: "heldFor === group",
     mode: "splits",
-    seed: 2,
+    seed: 5,
     seedsMax: 500,
   },
   {
@@ -47,7 +47,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "number <= lastAttemptOf(this.#state, group) || ",
     replace: "",
     mode: "splits",
-    seed: 93,
+    seed: 19,
     seedsMax: 500,
   },
   {
@@ -57,7 +57,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "attempt < last || (attempt === last && held === undefined)",
     replace: "attempt <= last && held === undefined",
     mode: "splits",
-    seed: 2,
+    seed: 31,
     seedsMax: 500,
   },
   {
@@ -67,7 +67,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: 'if (phase._tag === "Held" && phase.attempt.group !== group) return false',
     replace: "",
     mode: "splits",
-    seed: 22,
+    seed: 61,
     seedsMax: 500,
   },
   {
@@ -87,7 +87,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "message } of this.#held.values())",
     replace: "message } of [...this.#held.values()].toReversed())",
     mode: "splits",
-    seed: 2,
+    seed: 6,
     seedsMax: 500,
   },
   {
@@ -107,7 +107,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "counts.get(text) === quorum",
     replace: "counts.get(text) === 1",
     mode: "splits",
-    seed: 1,
+    seed: 3,
     seedsMax: 500,
   },
   {
@@ -138,7 +138,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "if (unsettled !== undefined) return unsettled",
     replace: "if (unsettled !== undefined && wanted <= first.partitions) return unsettled",
     mode: "splits",
-    seed: 5,
+    seed: 0,
     seedsMax: 500,
   },
   {
@@ -158,7 +158,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "sparing.length >= mode.quorum",
     replace: "true",
     mode: "splits",
-    seed: 51,
+    seed: 154,
     seedsMax: 500,
   },
   {
@@ -168,7 +168,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "ownedTable(timerCodec, ownerActorOf)",
     replace: 'ownedTable(timerCodec, (timer) => ({ ...ownerActorOf(timer), key: "" }))',
     mode: "splits",
-    seed: 5,
+    seed: 0,
     seedsMax: 500,
   },
   {
@@ -178,7 +178,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "HeldMessage) => senderOf(message)",
     replace: "HeldMessage) => message",
     mode: "splits",
-    seed: 6,
+    seed: 26,
     seedsMax: 500,
   },
   {
@@ -188,7 +188,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "Delivery) => message)",
     replace: "Delivery) => senderOf(message))",
     mode: "splits",
-    seed: 58,
+    seed: 22,
     seedsMax: 500,
   },
   {
@@ -208,7 +208,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "?.set(id, bytes, actor.type)",
     replace: "?.set(id, bytes && isTombstone(bytes) ? undefined : bytes, actor.type)",
     mode: "splits",
-    seed: 91,
+    seed: 80,
     seedsMax: 500,
   },
   {
@@ -238,7 +238,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "child * 2 ** 40",
     replace: "child + 1",
     mode: "splits",
-    seed: 6,
+    seed: 2,
     seedsMax: 500,
   },
   {
@@ -248,7 +248,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "if (delivery.timer === 0 || partitionOf(",
     replace: "if (delivery.timer >= 0 || partitionOf(",
     mode: "splits",
-    seed: 58,
+    seed: 22,
     seedsMax: 500,
   },
   {
@@ -258,7 +258,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "outbox === undefined || !isInherited(key, outbox)",
     replace: "outbox === undefined",
     mode: "splits",
-    seed: 3,
+    seed: 0,
     seedsMax: 500,
   },
   {
@@ -278,7 +278,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "this.events.pinned = division?.handover.events ?? NONE",
     replace: "",
     mode: "splits",
-    seed: 83,
+    seed: 26,
     seedsMax: 500,
   },
   {
@@ -288,7 +288,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "if (this.keepsTombstones) return",
     replace: "",
     mode: "splits",
-    seed: 482,
+    seed: 96,
     seedsMax: 2000,
   },
   {
@@ -308,7 +308,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "return this.#stated.reconfigured(roster, seq, timeNs)",
     replace: "return",
     mode: "splits",
-    seed: 29,
+    seed: 10,
     seedsMax: 500,
   },
   {
@@ -329,8 +329,29 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     replace:
       '      case "Answered":\n        if (batch.commands.every((command) => this.isForeign(batch, command, "UnknownActor")))\n          return this.#apply(batch, semantics, isReplayed)\n',
     mode: "splits",
-    seed: 158,
+    seed: 143,
     seedsMax: 2000,
+  },
+  {
+    name: "parent-drops-sessions",
+    bug: "a partition forgets the results of its clients' batches when it divides",
+    file: "replication/src/modes/state-machine/partition-state.ts",
+    find: "    this.#prunedRows = rows\n",
+    replace:
+      '    this.#prunedRows = rows\n    if (command._tag === "Split") this.sessions.dropResults(() => true)\n',
+    mode: "splits",
+    seed: 91,
+    seedsMax: 500,
+  },
+  {
+    name: "one-moved-believed",
+    bug: "a subscriber follows a split that a single voter reports",
+    file: `${EVENTS}agreement.ts`,
+    find: "agreedOf(hints, quorum,",
+    replace: "agreedOf(hints, 1,",
+    mode: "splits",
+    seed: 3,
+    seedsMax: 500,
   },
   {
     name: "poll-ignores-count",
@@ -359,7 +380,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: " || !(partitions > 0 && partitions % partitioning.partitions === 0)",
     replace: "",
     mode: "splits",
-    seed: 110,
+    seed: 7,
     seedsMax: 500,
   },
   {
