@@ -153,7 +153,7 @@ export type CheckpointInput =
   | { readonly _tag: "Answer"; readonly from: ReplicaId; readonly answer: TransferReply }
 
 export type CheckpointOutput =
-  /** Write these changes atomically, then report `Persisted`. */
+  /** Write these changes atomically, then report `Persisted`. Repeat a failed write, alone or with later changes. */
   | { readonly _tag: "Persist"; readonly changes: CheckpointChanges }
   /**
    * The checkpoint for `Compact` request `id` is on disk, at journal position `position`. The I/O layer erases

@@ -379,8 +379,7 @@ export class CheckpointedRows {
   }
 
   /**
-   * Call once per tick. If writing a checkpoint to disk times out, requests a new checkpoint. A failed write
-   * is not retried by itself: its changes are written together with the next checkpoint.
+   * Call once per tick. If writing a checkpoint to disk times out, requests a new checkpoint.
    */
   tick(): void {
     if (this.#partial !== undefined || !this.#isPersisting || ++this.#waited < PERSIST_TIMEOUT_TICKS) return

@@ -26,6 +26,8 @@ import type { WalFlush } from "./wal-flush.ts"
 
 /** How long a checkpoint is retained after a peer last requested it. */
 const PINNED_MS = 30_000
+/** A failed write is repeated after this time, because an idle partition takes no further checkpoint. */
+const RETRY_MS = 2000
 
 /**
  * Writes while memory is low. Only a written checkpoint frees memory, so callers wait for it. All partitions share
@@ -61,6 +63,7 @@ export class CheckpointPersister {
   #flushing: CheckpointWrite | undefined
   readonly #slicer = new TimeSlicer()
   #isScheduled = false
+  #retry: NodeJS.Timeout | undefined
   #isErasing = false
   /**
    * For each peer that is downloading a checkpoint: the position of that checkpoint, and the time until which
@@ -309,6 +312,8 @@ export class CheckpointPersister {
     this.#writing = this.#flushing = undefined
     this.#pendingChanges =
       this.#pendingChanges === undefined ? changes : mergeCheckpointDeltas(changes, this.#pendingChanges)
+    clearTimeout(this.#retry)
+    this.#retry = setTimeout(() => this.#scheduleWrite(), RETRY_MS).unref()
     const error = cause instanceof Error ? cause.message : String(cause)
     this.#onEvent({ event: "checkpoint-failed", partition: this.#partition, error })
   }

@@ -150,17 +150,17 @@ describe("a checkpoint of many bytes", () => {
     next.close()
   })
 
-  it("is reported as failed if its flush fails, and written again with the next", async () => {
+  it("is reported as failed if its flush fails, and written again by itself, beneath the later changes", async () => {
     const { persister: own, kept, events, file } = persister()
     own.persist(changes(1, ["a"]))
     await expect.poll(() => kept).toEqual([1])
     renameSync(`${file}-wal`, `${file}-away`)
     await committed(own, 2)
+    own.persist(changes(3, ["large"]))
     await expect.poll(() => events).toMatchObject([{ event: "checkpoint-failed" }])
     renameSync(`${file}-away`, `${file}-wal`)
-    own.persist(changes(3, ["b"]))
     await expect.poll(() => kept).toEqual([1, 3])
-    expect([...(restored(own)?.[1].keys() ?? [])].toSorted()).toEqual(["a", "b", "large"])
+    expect(Object.fromEntries(restored(own)?.[1] ?? [])).toEqual({ a: "1", large: "3" })
     own.close()
   })
 })

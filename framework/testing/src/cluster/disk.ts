@@ -159,7 +159,10 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   write(next: CheckpointChanges, done: () => void): void {
     const changes = mergeCheckpointDeltas(this.#unwritten, next)
     this.#unwritten = this.isFull ? changes : undefined
-    if (this.isFull) return
+    if (this.isFull)
+      return this.#schedule.after(RETRY_MS, `${this.#name} retries`, () => {
+        if (this.#unwritten === changes) this.write(changes, done)
+      })
     this.#pending.push(changes)
     // writes reach the disk in order
     const freeAtMs = Math.max(this.#syncedAtMs, this.#schedule.nowMs)
@@ -317,6 +320,9 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
 }
 
 const RECENT_READ_MS = 1000
+/** The runtime repeats a failed write after this time. */
+const RETRY_MS = 2000
+
 const EMPTY_BUCKET = bucketDigest(new Map())
 const EMPTY_BUCKETS: ReadonlyArray<Digest> = Array.from(
   { length: STATE_TREE_BUCKET_COUNT },

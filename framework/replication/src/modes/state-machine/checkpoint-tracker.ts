@@ -153,11 +153,6 @@ export class CheckpointTracker {
    * matching input.
    */
   #isContinuePending = false
-  /**
-   * A checkpoint that was triggered by a schema or membership change and is not yet on disk. The replica
-   * retries writing this checkpoint, because the next regular checkpoint may not be due for a long time.
-   */
-  #unpersisted: CheckpointChanges | undefined
 
   constructor(options: StateMachineReplicaOptions, holding: CheckpointPolicy, state: PartitionState) {
     const { voter, actors, sessions } = state
@@ -337,9 +332,7 @@ export class CheckpointTracker {
    */
   takeNow(isReplayed: boolean): ReadonlyArray<CheckpointChanges> {
     if (this.#options.checkpointEveryBatches === undefined) return NONE
-    const complete = this.#mark(isReplayed, Number.POSITIVE_INFINITY)
-    this.#unpersisted = complete.at(-1)
-    return complete
+    return this.#mark(isReplayed, Number.POSITIVE_INFINITY)
   }
 
   /**
@@ -348,12 +341,6 @@ export class CheckpointTracker {
    */
   takeAtMark(isReplayed: boolean): ReadonlyArray<CheckpointChanges> {
     return this.#mark(isReplayed, this.#rowsPerStep, true)
-  }
-
-  /** Call once per tick. Returns the checkpoint whose write should be retried now, if any. */
-  persistRetries(): ReadonlyArray<CheckpointChanges> {
-    const isTime = this.#ticks % ATTEST_RETRY_TICKS === ATTEST_RETRY_TICKS - 1
-    return isTime && this.#unpersisted !== undefined ? [this.#unpersisted] : NONE
   }
 
   /**
@@ -423,7 +410,6 @@ export class CheckpointTracker {
       durable: false,
     })
     this.#ticks = 0
-    this.#unpersisted = undefined // superseded by this checkpoint
     return [changes]
   }
 
@@ -435,7 +421,6 @@ export class CheckpointTracker {
     this.#persistedSeq = seq
     const taken = this.#taken.get(seq)
     if (taken === undefined) return undefined
-    if (this.#unpersisted !== undefined && seq >= this.#unpersisted.seq) this.#unpersisted = undefined
     taken.durable = taken.isKept
     this.#actors.evictCheckpointed(seq, this.#headroom < Infinity ? "low" : "enough")
     return this.attestation(seq)

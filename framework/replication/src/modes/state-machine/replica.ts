@@ -349,7 +349,6 @@ export class StateMachineReplica implements ReplicaProtocol {
         if (standing !== "wait") this.#handleDiscontinuity(standing, outputs)
         if (this.#hasEnded) return
         this.#sendToPeers(this.#peers.tick(this.status.applied, this.status.chain), outputs)
-        this.#persist(this.#checkpoints.persistRetries(), outputs)
         this.#attest(this.#checkpoints.tick(this.#cursor.seq, this.#cutover), outputs)
         this.#verdicts.tick()
         if (this.#isExecuting && this.#state.votesOnStuckCalls && this.#mayAppend)

@@ -106,23 +106,3 @@ describe("a replica started from a checkpoint", () => {
     expect(claims(coded, { shelf }, "kept")).toBe(true)
   })
 })
-
-describe("a checkpoint at an operator entry that fails to persist", () => {
-  it("is retried only until a later checkpoint supersedes it, so old rows never overwrite new ones", () => {
-    const protocol = replica(byzantine)
-    const schema = { number: 1, versions: new Map([["Counter", 1]]) }
-    const keptAgain = (): ReadonlyArray<number> =>
-      [1, 2, 3, 4].flatMap((nowMs) => persisted(protocol.step({ _tag: "Tick" }, at(nowMs))))
-    step(protocol, [
-      entry(1, CORE_ENTRIES.encode("Opening", { client, number: 0 })),
-      entry(2, CORE_ENTRIES.encode("Upgrade", schema), OPERATOR_SOURCE),
-    ])
-    expect(keptAgain()).toEqual([2])
-    expect(persisted(protocol.step({ _tag: "Entries", entries: [entry(3, batch())] }))).toEqual([3])
-    expect(keptAgain()).toEqual([])
-  })
-})
-
-function persisted(outputs: ReadonlyArray<ReplicaOutput>): ReadonlyArray<number> {
-  return outputs.flatMap((output) => (output._tag === "Persist" ? [output.changes.seq] : []))
-}

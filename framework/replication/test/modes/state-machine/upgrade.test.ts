@@ -121,18 +121,6 @@ describe("a replica whose build is older than the log's schema", () => {
     expect(group.member(1).protocol?.status).toMatchObject({ waits: undefined, caughtUp: true })
   })
 
-  it("retries a failed write of the checkpoint, because no later one will replace it", () => {
-    const group = fleet()
-    const seq = group.state(2, 2)
-    for (const member of group.members) {
-      member.read()
-      member.disk.loseUnsynced()
-    }
-    expect(group.holders(seq)).toBe(0)
-    group.settle()
-    expect(group.holders(seq)).toBe(3)
-  })
-
   it("still repeats its votes on batches that it executed", () => {
     const { group } = stopped()
     const before = group.said.length
