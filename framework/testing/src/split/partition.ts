@@ -11,6 +11,7 @@ import {
   type ReplicaStatus,
   type ReplicationMode,
   type TransactionalOutbox,
+  type EventReply,
 } from "@lockstep/replication"
 import { SimulatedMover } from "../placement/mover.ts"
 import type { Scenario } from "../scenario/scenario.ts"
@@ -19,7 +20,7 @@ import type { ModeSpecificRunHooks } from "../simulator/mode.ts"
 import { Simulation } from "../simulator/simulation.ts"
 import type { World } from "../simulator/world.ts"
 import type { Workload } from "../workloads/workload.ts"
-import { SplitEventService } from "./event-service.ts"
+import { EventService } from "../simulator/event-service.ts"
 import { DividingHost, type HostObserver, type PartitionWorld } from "./host.ts"
 import type { SimulatedMachine } from "./machine.ts"
 import type { GroupPlan } from "./scenario.ts"
@@ -68,7 +69,7 @@ export class SimulatedPartition {
   /** By machine. */
   readonly hosts: ReadonlyArray<DividingHost>
   readonly mover: SimulatedMover<DividingHost>
-  readonly events = new SplitEventService()
+  readonly events = new EventService(this, (index, honest) => this.#distort(index, honest))
   hasLog: boolean
 
   constructor({ root, address, plan, mode, machines, observer, toChannels }: PartitionOptions) {
@@ -106,7 +107,7 @@ export class SimulatedPartition {
           ...dividing,
           step: (protocol, input, now) => {
             const outputs = dividing.step(protocol, input, now)
-            this.events.afterStep(host, protocol)
+            this.events.afterStep(host.name, index, protocol)
             return outputs
           },
           toChannels: (output) => toChannels(host, output),
@@ -163,6 +164,15 @@ export class SimulatedPartition {
   #lieAboutMove(): MoveProgress {
     const roster = this.world.operator.copy
     return { epoch: roster.epoch, roster, applied: Number.MAX_SAFE_INTEGER, durable: Number.MAX_SAFE_INTEGER }
+  }
+
+  /** A liar sometimes tells a subscriber that the group has split as far as it may. */
+  #distort(index: number, honest: EventReply): EventReply {
+    const { machine } = this.hosts[index] as DividingHost // each machine has one
+    if (!machine.isLiar || !machine.random.chance(0.3)) return honest
+    const { subscription, partition, epoch } = honest
+    const claim = { partitions: machine.hosts.length, tags: !machine.plan.tags }
+    return { _tag: "Moved", subscription, partition, epoch, ...claim }
   }
 }
 

@@ -16,10 +16,11 @@ import {
   type VotedEvent,
   Watcher,
 } from "@lockstep/replication"
+import { Alarm } from "../scheduler/alarm.ts"
 import { Random } from "../scheduler/random.ts"
 import type { World } from "../simulator/world.ts"
 import type { ActorName } from "../workloads/payments.ts"
-import { SUBSCRIBER } from "./event-service.ts"
+import { SUBSCRIBER } from "../simulator/event-service.ts"
 import type { SimulatedGroup } from "./group.ts"
 import { witnessesOf } from "./partition.ts"
 import { accountsOf } from "./workload.ts"
@@ -53,11 +54,12 @@ export class SplitSubscriptions {
       }
     | undefined
   #ids = 0
-  #wakeAtMs = Number.POSITIVE_INFINITY
+  readonly #alarm: Alarm
 
   constructor(world: World, group: SimulatedGroup) {
     const accounts = accountsOf(group.name)
     this.#world = world
+    this.#alarm = new Alarm(world.schedule, "the subscriber wakes", () => this.#step(undefined))
     this.#group = group
     this.#random = new Random(`subscriber ${world.scenario.seed}`)
     this.#account = this.#random.pick(accounts)
@@ -94,24 +96,14 @@ export class SplitSubscriptions {
     ofKey.ask()
     for (const output of [...ofClass.poll(schedule.nowMs), ...watcher.poll(schedule.nowMs)])
       this.#carryOut(output)
-    const atMs = Math.max(schedule.nowMs, Math.min(ofClass.dueMs, watcher.dueMs)) + 1
-    if (atMs >= this.#wakeAtMs) return
-    this.#wakeAtMs = atMs
-    schedule.after(atMs - schedule.nowMs, "the subscriber wakes", () => {
-      if (atMs !== this.#wakeAtMs) return
-      this.#wakeAtMs = Number.POSITIVE_INFINITY
-      this.#step(undefined)
-    })
+    this.#alarm.set(Math.max(schedule.nowMs, Math.min(ofClass.dueMs, watcher.dueMs)) + 1)
   }
 
   #carryOut(output: SubscriberOutput): void {
     const { partition } = output
     const to = this.#group.partitions[partition]
     invariant(to !== undefined, "a subscriber reads only partitions that exist")
-    if (output._tag === "Poll")
-      return to.hosts
-        .filter(({ name }) => name === output.replica)
-        .forEach((host) => to.events.sendPoll(host, output.bytes))
+    if (output._tag === "Poll") return to.events.sendPoll(output.replica, output.bytes)
     to.world.network.send("log", SUBSCRIBER, "metadata", "datagram", () => {
       if (to.world.log.isUnavailable) return
       if (output._tag === "Expand") this.#expand(output.stated)

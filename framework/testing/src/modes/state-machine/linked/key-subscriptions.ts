@@ -11,6 +11,7 @@ import {
   type SubscriberOutput,
   Watcher,
 } from "@lockstep/replication"
+import { Alarm } from "../../../scheduler/alarm.ts"
 import { Random } from "../../../scheduler/random.ts"
 import { definitionsOf } from "../../../workloads/workload.ts"
 import type { LinkedPartition } from "./partition.ts"
@@ -33,11 +34,12 @@ export class KeySubscriptions {
   /** A server is lost together with its protocol instance. */
   readonly #servers = new WeakMap<ReplicaProtocol, EventServer>()
   #ids = 0
-  #wakeAtMs = Number.POSITIVE_INFINITY
+  readonly #alarm: Alarm
 
   constructor(type: string, { world, eventService }: LinkedPartition) {
     this.type = type
     this.#world = world
+    this.#alarm = new Alarm(world.schedule, "the watcher wakes", () => this.#step())
     this.#random = new Random(`key subscribers ${world.scenario.seed}`)
     const client = { client: ClientId("watcher"), type, nextId: () => ++this.#ids }
     this.#watcher = new Watcher({ ...world.scenario.place, ...client, roster: world.operator.copy })
@@ -83,14 +85,7 @@ export class KeySubscriptions {
     const { schedule } = this.#world
     if (input !== undefined) this.#watcher.handle(input, schedule.nowMs)
     for (const output of this.#watcher.poll(schedule.nowMs)) this.#send(() => this.#arrive(output))
-    const atMs = this.#watcher.dueMs + 1
-    if (atMs >= this.#wakeAtMs) return
-    this.#wakeAtMs = atMs
-    schedule.after(atMs - schedule.nowMs, "the watcher wakes", () => {
-      if (atMs !== this.#wakeAtMs) return
-      this.#wakeAtMs = Number.POSITIVE_INFINITY
-      this.#step()
-    })
+    this.#alarm.set(this.#watcher.dueMs + 1)
   }
 
   #send(deliver: () => void): void {

@@ -13,7 +13,7 @@ import type { ChannelEnd, PartitionView } from "./channel-end.ts"
 import { ChannelLiars } from "./channel-liars.ts"
 import type { ChannelMonitor } from "./channel-monitor.ts"
 import type { ChannelNetwork } from "./channel-network.ts"
-import { EventService } from "./event-service.ts"
+import { EventService } from "../../../simulator/event-service.ts"
 import { ReplicaMonitor } from "./replica-monitor.ts"
 import type { PartitionScenario } from "./scenario.ts"
 
@@ -39,7 +39,9 @@ export class LinkedPartition extends StateMachineRun implements ChannelEnd {
     this.address = { group, partition }
     this.surroundings = surroundings
     this.channelLiars = new ChannelLiars(this, surroundings.channels, surroundings.monitor)
-    this.eventService = new EventService(this, this.channelLiars)
+    this.eventService = new EventService(this, (index, honest) =>
+      this.channelLiars.withholds(index) ? undefined : this.channelLiars.distortEvents(index, honest),
+    )
     surroundings.channels.ends.push(this)
   }
 

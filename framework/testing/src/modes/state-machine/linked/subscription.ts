@@ -1,8 +1,9 @@
 import { ClientId, decode } from "@lockstep/core"
 import { EventSubscriber, type SubscriberInput, type SubscriberOutput } from "@lockstep/replication"
+import { Alarm } from "../../../scheduler/alarm.ts"
 import { Random } from "../../../scheduler/random.ts"
 import type { World } from "../../../simulator/world.ts"
-import { SUBSCRIBER } from "./event-service.ts"
+import { SUBSCRIBER } from "../../../simulator/event-service.ts"
 import type { LinkedPartition } from "./partition.ts"
 
 const RESTART_MEAN_MS = 3000
@@ -18,13 +19,14 @@ export class SimulatedSubscription {
   #subscriber: EventSubscriber | undefined
   #cursor = "oldest"
   #starts = 0
-  #wakeAtMs = Number.POSITIVE_INFINITY
+  readonly #alarm: Alarm
 
   /** `partitions` are those of the class's group, and `world` is any of them. */
   constructor(type: string, partitions: ReadonlyArray<LinkedPartition>, world: World) {
     this.type = type
     this.#partitions = partitions
     this.#world = world
+    this.#alarm = new Alarm(world.schedule, "the subscriber wakes", () => this.#step(undefined))
     this.#random = new Random(`subscriber ${type} ${world.scenario.seed}`)
     for (const { eventService } of partitions)
       eventService.onReply = (from, reply) => {
@@ -62,14 +64,7 @@ export class SimulatedSubscription {
       this.#cursor = next.cursor
     }
     for (const output of subscriber.poll(schedule.nowMs)) this.#carryOut(output)
-    const atMs = subscriber.dueMs + 1
-    if (atMs >= this.#wakeAtMs) return
-    this.#wakeAtMs = atMs
-    schedule.after(atMs - schedule.nowMs, "the subscriber wakes", () => {
-      if (atMs !== this.#wakeAtMs) return
-      this.#wakeAtMs = Number.POSITIVE_INFINITY
-      this.#step(undefined)
-    })
+    this.#alarm.set(subscriber.dueMs + 1)
   }
 
   #carryOut(output: SubscriberOutput): void {

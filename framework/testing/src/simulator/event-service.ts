@@ -7,25 +7,32 @@ import {
   type ReplicaProtocol,
   servedEventsOf,
 } from "@lockstep/replication"
-import { definitionsOf } from "../../../workloads/workload.ts"
-import type { ChannelEnd } from "./channel-end.ts"
-import type { ChannelLiars } from "./channel-liars.ts"
+import type { PartitionPlace, Scenario } from "../scenario/scenario.ts"
+import { definitionsOf } from "../workloads/workload.ts"
+import type { World } from "./world.ts"
 
 /** The subscriber's name in each partition's network. */
 export const SUBSCRIBER = "subscriber"
+
+interface ServingPartition {
+  readonly world: World<Scenario & { readonly place: PartitionPlace }>
+}
+
+/** Returns the reply that the replica with this index sends in place of its honest one, if any. */
+type Distortion = (index: number, honest: EventReply) => EventReply | undefined
 
 /** The event servers of one partition's replicas, and their connection to one subscriber. */
 export class EventService {
   onReply: ((from: ReplicaId, reply: EventReply) => void) | undefined
   onStep: ((index: number, protocol: ReplicaProtocol) => void) | undefined
-  readonly #own: ChannelEnd
-  readonly #liars: ChannelLiars
+  readonly #own: ServingPartition
+  readonly #distort: Distortion
   /** A server is lost together with its protocol instance. */
   readonly #servers = new WeakMap<ReplicaProtocol, EventServer>()
 
-  constructor(own: ChannelEnd, liars: ChannelLiars) {
+  constructor(own: ServingPartition, distort: Distortion) {
     this.#own = own
-    this.#liars = liars
+    this.#distort = distort
   }
 
   sendPoll(to: ReplicaId, bytes: Uint8Array): void {
@@ -56,9 +63,11 @@ export class EventService {
   #reply(from: ReplicaId, index: number, outputs: ReadonlyArray<EventServerOutput>): void {
     for (const { bytes } of outputs) {
       const honest = decodeEventReply(bytes)
-      if (honest === undefined || this.#liars.withholds(index)) continue
-      const reply = this.#liars.distortEvents(index, honest)
-      this.#own.world.network.send(from, SUBSCRIBER, "events", "datagram", () => this.onReply?.(from, reply))
+      const reply = honest && this.#distort(index, honest)
+      if (reply !== undefined)
+        this.#own.world.network.send(from, SUBSCRIBER, "events", "datagram", () =>
+          this.onReply?.(from, reply),
+        )
     }
   }
 }
