@@ -1,3 +1,4 @@
+import { Readable } from "node:stream"
 import { bucketOf, GroupName, initialRoster, ReplicaId } from "@lockstep/core"
 import { encodeBucket, SPLIT_ROW_ID, type SplitState } from "@lockstep/replication"
 import type { SnapshotRecord } from "@lockstep/runtime"
@@ -36,10 +37,12 @@ function isAccepted(states: ReadonlyArray<SplitState | undefined>, mayBeHeld = f
     mayBeHeld,
     failure: () => refusal,
   })
-  return Array.fromAsync(checked).then(
-    () => true,
-    (cause) => (cause === refusal ? false : Promise.reject(cause)),
-  )
+  return Readable.from(checked)
+    .toArray()
+    .then(
+      () => true,
+      (cause: unknown) => (cause === refusal ? false : Promise.reject(cause)),
+    )
 }
 
 it.for([
