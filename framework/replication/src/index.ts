@@ -266,5 +266,5 @@ export {
   SPLIT_ROW_ID,
   type SplitState,
 } from "./split/state.ts"
-export { Divider, type DividerOutput } from "./storage/divider.ts"
+export { Divider, type DividerOutput, mayDerive } from "./storage/divider.ts"
 export type { Share } from "./storage/division.ts"

@@ -118,6 +118,16 @@ export class Divider {
   }
 }
 
+/** Whether a partition has yet to divide this child off, or still has all its rows. */
+export function mayDerive(
+  parent: Partition,
+  { partitions, state: { phase } }: SplitView,
+  child: number,
+): boolean {
+  const from = phase._tag === "Divided" && phase.prunedSteps === 0 ? phase.attempt.from : partitions
+  return child >= from && child % from === parent
+}
+
 /** Once pruning has begun, enough replicas have stored each child, and the others fetch it from them. */
 function countsOf(
   { state: { phase }, partitions }: SplitView,

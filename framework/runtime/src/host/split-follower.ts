@@ -10,6 +10,7 @@ import {
   splitProgressOf,
   type SplitView,
   type ReplicationMode,
+  mayDerive,
 } from "@lockstep/replication"
 import { installSeed, readFirstEntry } from "../backup/seed-install.ts"
 import { SPLIT, type SplitAnswer, type SplitRequest } from "../control/questions.ts"
@@ -215,10 +216,4 @@ export class SplitFollower implements Nursery {
     this.#starts.set(partition, start)
     return start
   }
-}
-
-/** Whether a partition has yet to divide this child off, or still has all its rows. */
-function mayDerive(parent: Partition, { partitions, state: { phase } }: SplitView, child: number): boolean {
-  const from = phase._tag === "Divided" && phase.prunedSteps === 0 ? phase.attempt.from : partitions
-  return child >= from && child % from === parent
 }

@@ -14,6 +14,7 @@ import {
   type SplitProgress,
   splitProgressOf,
   type SplitView,
+  mayDerive,
 } from "@lockstep/replication"
 import type { SimulatedDisk } from "../cluster/disk.ts"
 import type { SimulatedReplicaHooks } from "../cluster/replica-environment.ts"
@@ -294,7 +295,7 @@ export class DividingHost {
     this.#recordedEpoch = Math.max(this.#recordedEpoch, share.handover.roster.epoch)
   }
 
-  /** A child starts empty once the machine knows of it, unless a parent here may still derive it. */
+  /** A child starts empty once the machine knows of it, unless a parent here may still derive a share that is of use. */
   #mayOpen(): boolean {
     const { machine, partition } = this
     if (this.disk.checkpointSeq > 0 || partition < machine.readPublished()) return true
@@ -302,19 +303,9 @@ export class DividingHost {
       const view = host.status?.split?.()
       return view === undefined ? [] : { parent: host.partition, view }
     })
-    const mayDerive = views.some(
-      ({
-        parent,
-        view: {
-          partitions,
-          state: { phase },
-        },
-      }) => {
-        const from = phase._tag === "Divided" && phase.prunedSteps === 0 ? phase.attempt.from : partitions
-        return partition >= from && partition % from === parent
-      },
-    )
-    return !mayDerive && views.some(({ view }) => partition < view.partitions)
+    const isAwaited =
+      !this.#isTruncated && views.some(({ parent, view }) => mayDerive(parent, view, partition))
+    return !isAwaited && views.some(({ view }) => partition < view.partitions)
   }
 
   #hostOf(partition: Partition): DividingHost {
