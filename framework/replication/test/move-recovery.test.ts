@@ -85,13 +85,11 @@ it.for([
 )
 
 it("keeps the old voters' files while children may have to be derived from them", () => {
-  const steps = [true, false].map((keepsChildren) => {
-    const answers = [a, b, c].map(
-      (voter) => [voter, { epoch: 5, applied: 9, durable: 9, keepsChildren }] as const,
-    )
+  const steps = [{ keepsChildren: true }, { hasOtherBuild: true }, {}].map((own) => {
+    const answers = [a, b, c].map((voter) => [voter, { epoch: 5, applied: 9, durable: 9, ...own }] as const)
     return nextMoveStep([a, b, c], viewOf(answers))._tag
   })
-  expect(steps).toEqual(["Wait", "Reconfigure"])
+  expect(steps).toEqual(["Wait", "Wait", "Reconfigure"])
 })
 
 it("keeps a working voter that has not recorded the latest roster, while one that stays recovers", () => {

@@ -170,7 +170,10 @@ function nextVotingStep(target: ReadonlyArray<ReplicaId>, view: MoveView): MoveS
     return reconfigure(view, target, without([...voters, ...standbys], target))
   }
   // One of these voters is correct, so the log has the certificate.
-  const witnesses = voters.filter((voter) => (progress.get(voter)?.durable ?? 0) >= since)
+  const witnesses = voters.filter((voter) => {
+    const { durable = 0, hasOtherBuild } = progress.get(voter) ?? {}
+    return durable >= since && hasOtherBuild !== true // a voter that executes nothing cannot know of a split
+  })
   const sparing = witnesses.filter((voter) => progress.get(voter)?.keepsChildren !== true)
   if (witnesses.length >= mode.quorum)
     return sparing.length >= mode.quorum ? reconfigure(view, voters, []) : wait(KEEPS_CHILDREN)
