@@ -192,6 +192,7 @@ export class SimulatedGroup {
         for (const { world } of this.partitions) world.inject(fault)
       },
       mayLoseDisk: () => this.partitions.every(({ world }) => world.modeRun.mayLoseDisk?.(index) !== false),
+      mustDrain: this.#root.scenario.skipsDay,
     })
   }
 }

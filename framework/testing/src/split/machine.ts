@@ -15,6 +15,8 @@ interface MachineOptions extends Pick<HostProcess, "index" | "plan" | "random" |
   /** Injects a fault into this machine's replica of every partition. */
   readonly injectEverywhere: (fault: Fault) => void
   readonly mayLoseDisk: () => boolean
+  /** Once a mix of builds has lasted ten minutes, a restart without a drain needs an operator (decision 17). */
+  readonly mustDrain: boolean
 }
 
 /** One process that hosts its replicas of all partitions of a group. They fail together. */
@@ -90,7 +92,7 @@ export class SimulatedMachine implements HostProcess {
       schedule.after(downMs + 1, "a machine has a new build", onStarted)
     }
     this.#outages++
-    for (const { replica } of this.random.chance(0.7) ? this.hosts : []) {
+    for (const { replica } of this.random.chance(0.7) || this.#options.mustDrain ? this.hosts : []) {
       draining++
       stopGracefully(replica, { schedule, ...SHUTDOWN, onStopped })
     }
