@@ -48,7 +48,7 @@ export class SplitSettlement {
       this.until("an operator lifts the limits and pauses", () => this.#liftLimits()) &&
       this.#completeSplits() &&
       this.until("every move and rollout ends", () => groups.flatMap(unfinishedChangesOf))
-    const audit = isSplit && this.#awaitCallers() && this.#awaitDelivery() ? this.#audit() : undefined
+    const audit = isSplit && this.#awaitCallers() ? this.#auditAtRest() : undefined
     if (audit !== undefined)
       this.until("a subscriber reads every event once, in order, and no other", () =>
         this.#misreadEvents(audit),
@@ -169,6 +169,17 @@ export class SplitSettlement {
         return isRight ? [] : `${account.key}: ${error?.message ?? ""} emitted ${emitted}; read ${read}`
       }),
     )
+  }
+
+  /** A call whose caller has given up may still be on its way. If it starts work during the audit, that is repeated. */
+  #auditAtRest(): SplitAudit | undefined {
+    const deployment = this.#deployment
+    const numbers = (): string => deployment.live.map(({ outbox }) => outbox?.lastNumber).join()
+    while (this.#awaitDelivery()) {
+      const [before, audit] = [numbers(), this.#audit()]
+      if (numbers() === before && deployment.live.flatMap(undeliveredWorkOf).length === 0) return audit
+    }
+    return undefined
   }
 
   #audit(): SplitAudit | undefined {
