@@ -8,6 +8,7 @@ import {
   erasureCoded,
   Query,
   Replicated,
+  splitGroup,
   stateMachine,
   upgradeSchema,
 } from "lockstep"
@@ -176,6 +177,9 @@ describe.each(FOUR_MODES.slice(0, 2))("the only class with messaging, in the mod
       actors: 1,
       timers: 1,
     })
+    await expect(splitGroup({ servers: group.server.url, partitions: 4 })).rejects.toThrow(
+      "stores the messages and timers of removed classes",
+    )
     await deploy(group, [Account, Coupon])
     expect(await client.actor(Coupon, "a").use()).toBe(2)
     expect(await refusalOf(group, [Account], [Account, Coupon])).toContain("has 1 actor and 1 timer of it")

@@ -200,7 +200,8 @@ it("an upgrade restarts replicas together that share no partition, and keeps the
 it("a backup is restored and split, and lost logs are rebuilt from the replicas", async () => {
   await bank.succeed("backup", "bank.backup")
   await bank.succeed("restore", "bank.backup", "--replace")
-  await writeManifest(project, { ...withPool(3, 4, 5, 6, 7, 8), partitions: 6 })
+  await bank.render({ ...withPool(3, 4, 5, 6, 7, 8), partitions: 6 })
+  supervisor.reload()
   expect(await bank.succeed("apply")).toContain("tills: split 3 partitions into 6")
   await expectBalances()
 

@@ -320,7 +320,10 @@ function hostOf({
       return replicaReportOf(this, options, {
         forbiddenChannels: forbidden,
         oldCallers: oldCallers.names,
-        isMessagingRemoved: history.removed.includes(OUTBOX_CLASS.type),
+        // After a restore, the history counts the outbox as removed even if the group never had one.
+        storesRemovedOutbox:
+          history.removed.includes(OUTBOX_CLASS.type) &&
+          hosted.all.some(({ status }) => new Set(status.stored?.().types?.()).has(OUTBOX_CLASS.type)),
       })
     },
     handOver({ to, partition }) {

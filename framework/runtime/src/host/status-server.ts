@@ -47,17 +47,17 @@ export function serveStatusRequests(
 interface ReportedFacts {
   readonly forbiddenChannels: ReadonlyArray<string>
   readonly oldCallers: ReadonlyArray<string>
-  readonly isMessagingRemoved: boolean
+  readonly storesRemovedOutbox: boolean
 }
 
 export function replicaReportOf(
   host: Reporter,
   { actors, dataDir, drainMs }: HostOptions,
-  { forbiddenChannels, oldCallers, isMessagingRemoved }: ReportedFacts,
+  { forbiddenChannels, oldCallers, storesRemovedOutbox }: ReportedFacts,
 ): ReplicaReport {
   const mode = strictestModeOf(actors, host.group)
   const { kind, traits, quorum, uses } = mode
-  const splitObstacle = splitObstacleOf(mode, { dataDir, isMessagingRemoved })
+  const splitObstacle = splitObstacleOf(mode, { dataDir, storesRemovedOutbox })
   return {
     replica: host.replica,
     group: host.group.group,
@@ -95,8 +95,8 @@ function splitObstacleOf(
   { kind, restore, storage }: ReplicationMode,
   {
     dataDir,
-    isMessagingRemoved,
-  }: { readonly dataDir: string | undefined; readonly isMessagingRemoved: boolean },
+    storesRemovedOutbox,
+  }: { readonly dataDir: string | undefined; readonly storesRemovedOutbox: boolean },
 ): ReplicaReport["splitObstacle"] {
   const remedy =
     "create a group with more partitions, and copy the actors with lockstep export and lockstep import"
@@ -108,7 +108,7 @@ function splitObstacleOf(
       problem: "has no data directory",
       remedy: 'give every replica a `dataDir`, which `develop()` does with `storage: "disk"`',
     }
-  if (!isMessagingRemoved) return undefined
+  if (!storesRemovedOutbox) return undefined
   return {
     problem: "stores the messages and timers of removed classes, and cannot divide them",
     remedy: "deploy a class with `messaging: true`",
