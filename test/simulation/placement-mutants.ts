@@ -12,7 +12,7 @@ export const PLACEMENT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "if (witnesses.length >= mode.quorum)",
     replace: "if (witnesses.length >= 0)",
     mode: "moves",
-    seed: 20,
+    seed: 21,
     seedsMax: 300,
   },
   {

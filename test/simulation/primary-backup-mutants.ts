@@ -180,7 +180,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     file: BACKUP,
     find: "    this.#leaseAtMs = nowMs\n",
     replace: "",
-    seed: 11,
+    seed: 12,
     seedsMax: 300,
     mode: "primary-backup",
   },
