@@ -10,7 +10,8 @@ import { expect, it } from "vitest"
 import { connect, host } from "../src/index.ts"
 import { caughtUp } from "../../../test/groups/hosts.ts"
 
-// The fixture was written by release 8afef99: 33 deposits in each of two groups, with a checkpoint every ten.
+// Each fixture holds 33 deposits in each of two groups, with a checkpoint every ten. Release 8afef99 wrote
+// `1.tar.gz` with one partition, and release 6819d252 wrote `0.1.0.tar.gz` with two.
 
 abstract class Deposits {
   cents = 0n
@@ -35,12 +36,14 @@ class Voted extends Deposits {}
 class Primary extends Deposits {}
 
 it.each([
-  { group: "voted", actor: Voted },
-  { group: "primary", actor: Primary },
-])("opens data stored in format 1, and splits it: $group", async ({ group, actor }) => {
+  { fixture: "1.tar.gz", group: "voted", actor: Voted },
+  { fixture: "1.tar.gz", group: "primary", actor: Primary },
+  { fixture: "0.1.0.tar.gz", group: "voted", actor: Voted },
+  { fixture: "0.1.0.tar.gz", group: "primary", actor: Primary },
+])("opens and splits an earlier release's group: $group in $fixture", async ({ fixture, group, actor }) => {
   const folder = mkdtempSync(join(tmpdir(), "lockstep-format-"))
   try {
-    execFileSync("tar", ["-xzf", join(import.meta.dirname, "formats/1.tar.gz"), "-C", folder])
+    execFileSync("tar", ["-xzf", join(import.meta.dirname, "formats", fixture), "-C", folder])
     await using server = await startServer({ storeDir: join(folder, "log") })
     const start = () =>
       Promise.all(
