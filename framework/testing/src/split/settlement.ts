@@ -147,9 +147,11 @@ export class SplitSettlement {
   }
 
   #awaitDelivery(): boolean {
-    return this.until("after the faults, everything is delivered and trimmed", () =>
-      this.#deployment.live.flatMap(undeliveredWorkOf),
-    )
+    return this.until("after the faults, everything is delivered and trimmed", () => [
+      // A slow partition may apply a pause only now.
+      ...this.#liftLimits(),
+      ...this.#deployment.live.flatMap(undeliveredWorkOf),
+    ])
   }
 
   /** If events are trimmed, a subscriber may begin late, or end because it was too slow. */
