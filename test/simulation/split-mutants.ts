@@ -17,7 +17,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "!this.#holdsMessagesTo(to.group) ||",
     replace: "true ||",
     mode: "splits",
-    seed: 0,
+    seed: 2,
     seedsMax: 500,
   },
   {
@@ -27,7 +27,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "heldFor === group || heldFor ===",
     replace: "heldFor ===",
     mode: "splits",
-    seed: 0,
+    seed: 2,
     seedsMax: 500,
   },
   {
@@ -138,7 +138,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "if (unsettled !== undefined) return unsettled",
     replace: "if (unsettled !== undefined && wanted <= first.partitions) return unsettled",
     mode: "splits",
-    seed: 0,
+    seed: 5,
     seedsMax: 500,
   },
   {
@@ -258,7 +258,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "outbox === undefined || !isInherited(key, outbox)",
     replace: "outbox === undefined",
     mode: "splits",
-    seed: 0,
+    seed: 3,
     seedsMax: 500,
   },
   {

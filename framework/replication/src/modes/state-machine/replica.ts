@@ -25,6 +25,7 @@ import { StateTransfer } from "./state-transfer.ts"
 import type { BuildCutover, DueCheckpoint } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { type EntryResult, PartitionState } from "./partition-state.ts"
+import { firstPositionOf } from "../../split/state.ts"
 import { WireFormatByte } from "../../wire/formats.ts"
 import { ReadServer } from "./read-server.ts"
 import { VerdictSearch } from "./verdict-search.ts"
@@ -99,6 +100,11 @@ export class StateMachineReplica implements ReplicaProtocol {
    * entries. A client that still needs a vote requests it.
    */
   #replayUntil: number | undefined
+  /**
+   * Set until a new partition has replayed its log for the first time. Clients come before its replicas, and cannot
+   * request the votes on a session opening, so the replica keeps the last opening of each.
+   */
+  #earlyOpenings: Map<ClientId, StoredBatchResult> | undefined
   #malformed = 0
   /** The monotonic time, in milliseconds, that was last passed to `step()`. */
   #nowMs = 0
@@ -121,6 +127,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     const start = restoreReplica(options, { state, cursor, peers, checkpoints })
     if (start.fetchFrom !== undefined) this.#enter({ _tag: "AwaitingTransfer", from: start.fetchFrom })
     this.#toPersist = start.toPersist
+    if (cursor.seq > 0 && cursor.seq === firstPositionOf(options.partition)) this.#earlyOpenings = new Map()
   }
 
   get status(): ReplicaStatus {
@@ -579,6 +586,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     const isReplaying = this.#isReplaying
     const applied = this.#state.apply(entry, isReplaying, outputs)
     this.#handleResult(applied.result, outputs)
+    if (this.#earlyOpenings !== undefined && this.#hasReadAll) this.#voteOnEarlyOpenings(outputs)
     // The next entry may switch builds, which discards the withheld votes.
     if (applied.envelope?._tag === "Attestation" && this.#isBuildConfirmed) this.#sendReleased(outputs)
     if (!this.#state.executes || !this.#isIn("Following")) return
@@ -625,7 +633,16 @@ export class StateMachineReplica implements ReplicaProtocol {
   #handleAnswer(client: ClientId, answer: StoredBatchResult, outputs: Array<ReplicaOutput>): void {
     this.#options.witness?.answered(answer)
     // Entries that are executed again after a takeover have never been answered, so they get votes.
-    if (this.#isReplaying && this.#options.takesOverAt === undefined) return
+    if (!this.#isReplaying || this.#options.takesOverAt !== undefined) this.#reply(client, answer, outputs)
+    else if (answer.session === answer.seq) this.#earlyOpenings?.set(client, answer)
+  }
+
+  #voteOnEarlyOpenings(outputs: Array<ReplicaOutput>): void {
+    for (const [client, answer] of this.#earlyOpenings ?? []) this.#reply(client, answer, outputs)
+    this.#earlyOpenings = undefined
+  }
+
+  #reply(client: ClientId, answer: StoredBatchResult, outputs: Array<ReplicaOutput>): void {
     if (this.#cutover.mayReply(client, answer, true)) this.#vote(client, answer, outputs, "designated")
   }
 
