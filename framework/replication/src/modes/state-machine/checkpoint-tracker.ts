@@ -54,6 +54,11 @@ export interface CheckpointPolicy extends CheckpointQuorum {
  * take checkpoints forever.
  */
 const ATTESTATIONS_FREE = 1024
+/**
+ * The number of commands that a pruned row counts as. The last step of pruning begins a checkpoint, and must first
+ * finish the one in progress, so that one has to be small.
+ */
+const COMMANDS_PER_PRUNED_ROW = 10
 
 /** A checkpoint that this replica computed or restored. */
 interface OwnCheckpoint {
@@ -261,7 +266,8 @@ export class CheckpointTracker {
     const bytes = payload.length + source.length + ENTRY_OVERHEAD_BYTES
     const isBatch = envelope?._tag === "Batch"
     const batches = isBatch || (this.#outbox !== undefined && envelope?._tag === "Messaging") ? 1 : 0
-    const commands = messages + prunedRows + (isBatch ? envelope.commands.length : 0)
+    const commands =
+      messages + prunedRows * COMMANDS_PER_PRUNED_ROW + (isBatch ? envelope.commands.length : 0)
     const share = Math.max(
       batches / checkpointEveryBatches,
       commands / COMMANDS_BETWEEN_CHECKPOINTS_MAX,
