@@ -13,7 +13,6 @@ const names = (...numbers: Array<number>) => numbers.map((number) => `r${number}
 
 it.concurrent.for(["state machine", "synchronous"] as const)(
   "a running group is placed on more replicas, and then leaves its first ones: %s",
-  { timeout: 120_000 },
   async (name) => {
     const mode = MODES[name]
     const Counter = counterOf(mode)
@@ -97,4 +96,4 @@ it.concurrent("calls go on if the operator dies between a roster's entry and its
     timeoutMs: 10_000,
   })
   await expect(placeGroup(options)).rejects.toThrow(/another operator is moving/)
-}, 60_000)
+})

@@ -59,7 +59,7 @@ function collect(...subscriptions: ReadonlyArray<EventSubscription>): () => Read
 it.for([
   ["stateMachine", voted],
   ["primaryBackup", primaryBackup({ replication: "synchronous" })],
-] as const)("the readers of a signed %s group follow two splits", { timeout: 60_000 }, async ([, mode]) => {
+] as const)("the readers of a signed %s group follow two splits", async ([, mode]) => {
   const Meter = meterIn(mode)
   await using stack = new AsyncDisposableStack()
   const { as, project } = stack.use(await startClosed({ partitions: 4 }))
