@@ -97,7 +97,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   /**
    * The position at which the log ended when this replica first connected to it. The replica replays the
    * entries up to this position without sending votes, because other replicas have already voted on those
-   * entries. A client that still needs a vote requests it.
+   * entries. A client that still needs a vote requests it. `#earlyOpenings` is the exception.
    */
   #replayUntil: number | undefined
   /**
