@@ -76,7 +76,14 @@ type Reports = ReadonlyMap<string, ReplicaReport>
 
 const PAUSE_MS_MAX = 5000
 /** The costs of one replica, from `npm run bench -- split`. */
-const PAUSE_COSTS = { baseMs: 900, childMs: 100, actorMs: 0.0007, outboxRowMs: 0.01 }
+const PAUSE_COSTS = {
+  baseMs: 900,
+  childMs: 100,
+  actorMs: 0.0007,
+  rowMs: 0.02,
+  runMs: 0.055,
+  eventByteMs: 25e-6,
+}
 const REPORT_TIMEOUT_MS = 5000
 
 /** Checks that a group can get this many partitions. Changes nothing. Rejects with SplitRefused. */
@@ -122,7 +129,8 @@ export async function planSplit(
     refuse({
       reason: "pause",
       problem: `calls to the moved actors would wait about ${Math.round(pauseMs / 1000)} s, while the new partitions start and load their timers, runs and events`,
-      remedy: "split in smaller steps or when fewer timers are set",
+      remedy:
+        "split in smaller steps, first delete old events by lowering `eventBytes`, wait until there are fewer timers and runs",
     })
   return { ...plan, pauseMs }
 }
@@ -182,10 +190,14 @@ function* obstaclesOf(
     }
 }
 
+/** Actors, timers and runs are divided among the children, but each child loads a copy of all kept events. */
 function pauseMsOf(report: ReplicaReport, factor: number): number {
-  const { baseMs, childMs, actorMs, outboxRowMs } = PAUSE_COSTS
-  const partitionMs = ({ actors, split }: PartitionReport): number =>
-    (factor - 1) * childMs + actors * actorMs + (split?.outboxRows ?? 0) * outboxRowMs
+  const { baseMs, childMs, actorMs, rowMs, runMs, eventByteMs } = PAUSE_COSTS
+  const partitionMs = ({ actors, split }: PartitionReport): number => {
+    const { rows = 0, runs = 0, eventBatches = 0, eventBytes = 0 } = split?.outbox ?? {}
+    const eachChildMs = childMs + eventBatches * rowMs + eventBytes * eventByteMs
+    return (factor - 1) * eachChildMs + actors * actorMs + rows * rowMs + runs * runMs
+  }
   return baseMs + sumOver(report, partitionMs)
 }
 

@@ -30,7 +30,7 @@ export interface UnsettledSplit {
   readonly remedy: string
 }
 
-type AgreedSplit = Omit<NonNullable<PartitionReport["split"]>, "outboxRows"> & { readonly partition: number }
+type AgreedSplit = Omit<NonNullable<PartitionReport["split"]>, "outbox"> & { readonly partition: number }
 
 const REPORT_TIMEOUT_MS = 1000
 

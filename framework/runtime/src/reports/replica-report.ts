@@ -164,23 +164,33 @@ export interface SplitReport {
   readonly unsettled?:
     | { readonly group: string; readonly to: number; readonly phase: "held" | "divided" }
     | undefined
-  /** The number of timers, runs, waiting messages, dead letters and batches of events. A new partition must load them. */
-  readonly outboxRows: number
+  /** The data that new partitions must load before they serve. Absent if no class uses messaging. */
+  readonly outbox?: {
+    /** The number of timers, waiting messages and dead letters. */
+    readonly rows: number
+    readonly runs: number
+    readonly eventBatches: number
+    /** The size with which the kept events count towards their limit. */
+    readonly eventBytes: number
+  }
 }
 
 function splitReportOf(
   { partitions, state: { phase } }: SplitView,
   outbox: MessagingView["outbox"] | undefined,
 ): SplitReport {
-  let outboxRows = outbox
-    ? outbox.timers.size + outbox.runs.size + outbox.inboxSize + outbox.deadLetterCount
-    : 0
-  for (const { trimmed, last } of outbox?.events.all() ?? []) outboxRows += last.number - trimmed.number
-  if (phase._tag === "Open") return { partitions, outboxRows }
+  const report = { partitions, ...(outbox && { outbox: outboxSizeOf(outbox) }) }
+  if (phase._tag === "Open") return report
   const { group, to } = phase.attempt
+  return { ...report, unsettled: { group, to, phase: phase._tag === "Held" ? "held" : "divided" } }
+}
+
+function outboxSizeOf(outbox: MessagingView["outbox"]): NonNullable<SplitReport["outbox"]> {
+  const channels = [...outbox.events.all()]
   return {
-    partitions,
-    outboxRows,
-    unsettled: { group, to, phase: phase._tag === "Held" ? "held" : "divided" },
+    rows: outbox.timers.size + outbox.inboxSize + outbox.deadLetterCount,
+    runs: outbox.runs.size,
+    eventBatches: channels.reduce((sum, { trimmed, last }) => sum + last.number - trimmed.number, 0),
+    eventBytes: channels.reduce((sum, { bytes }) => sum + bytes, 0),
   }
 }
