@@ -1,4 +1,13 @@
-import { type ActorContext, Command, primaryBackup, Replicated, stateMachine } from "lockstep"
+import {
+  type ActorContext,
+  Command,
+  primaryBackup,
+  Replicated,
+  stateMachine,
+  type Steps,
+  Workflow,
+  type WorkflowContext,
+} from "lockstep"
 import { biography } from "./profile.ts"
 
 const OPTIONS = { version: 1, messaging: true } as const
@@ -18,6 +27,16 @@ export class Member {
   join(index: number, hasTimer: boolean, context: ActorContext): void {
     this.text = biography(index)
     if (hasTimer) context.send(Member, context.key, { after: 86_400_000 }).visit()
+  }
+
+  @Command()
+  announce(context: ActorContext<string>): void {
+    context.emit(this.text)
+  }
+
+  @Workflow()
+  *renew(context: WorkflowContext): Steps<void> {
+    yield* context.sleep("1 day")
   }
 
   @Command()

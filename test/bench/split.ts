@@ -13,6 +13,9 @@ interface Case {
   readonly mode: keyof typeof MODES
   readonly actors: number
   readonly timers?: number
+  /** Only the state machine's class has runs and events. Each event comes from a log entry of its own. */
+  readonly runs?: number
+  readonly events?: number
 }
 
 const MODES = {
@@ -20,11 +23,13 @@ const MODES = {
   primary: { group: "led", actorClass: Guest },
 }
 const CASES: Readonly<Record<Scale, ReadonlyArray<Case>>> = {
-  quick: [{ mode: "state machine", actors: 2000, timers: 200 }],
+  quick: [{ mode: "state machine", actors: 2000, timers: 200, runs: 20, events: 20 }],
   full: [
     { mode: "state machine", actors: 100_000 },
     { mode: "state machine", actors: 1_000_000 },
-    { mode: "state machine", actors: 100_000, timers: 20_000 },
+    { mode: "state machine", actors: 100_000, timers: 100_000 },
+    { mode: "state machine", actors: 100_000, runs: 50_000 },
+    { mode: "state machine", actors: 100_000, events: 20_000 },
     { mode: "primary", actors: 100_000 },
     { mode: "primary", actors: 1_000_000 },
   ],
@@ -54,7 +59,8 @@ export async function measureSplit(scale: Scale): Promise<Table> {
   }
 }
 
-async function measure({ mode, actors, timers = 0 }: Case, quietMs: number): Promise<Row> {
+async function measure({ mode, ...sizes }: Case, quietMs: number): Promise<Row> {
+  const { actors, timers = 0, runs = 0, events = 0 } = sizes
   const { group: name, actorClass } = MODES[mode]
   await using group = await startGroup(name)
   await using client = await group.connect({ group: name })
@@ -64,6 +70,8 @@ async function measure({ mode, actors, timers = 0 }: Case, quietMs: number): Pro
       .join(i, i < timers)
       .catch((error) => client.retry(error)),
   )
+  await callAll({ calls: runs, open: OPEN }, (i) => client.actor(Member, `k${i}`).renew())
+  await callAll({ calls: events, open: 1 }, (i) => client.actor(Member, `k${i}`).announce())
   await using operator = await openConnection({ servers: group.servers, name: "bench" })
   const wanted = { partitions: PARTITIONS, acceptPause: true }
   const { pauseMs: estimateMs } = await planSplit(operator, GroupName(name), wanted)
@@ -87,7 +95,7 @@ async function measure({ mode, actors, timers = 0 }: Case, quietMs: number): Pro
     visit,
   )
   return {
-    name: `${mode}, ${count(actors)} actors${timers > 0 ? `, ${count(timers)} timers` : ""}`,
+    name: [mode, ...Object.entries(sizes).map(([kind, size]) => `${count(size)} ${kind}`)].join(", "),
     figures: { ...during, splitMs: await splitting, longestBeforeMs: before.longestMs, estimateMs },
   }
 }
