@@ -20,7 +20,7 @@ jobs:
   ci:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 90
     container:
       image: node:24-bookworm
       options: --init # reaps the processes that tests orphan on purpose
