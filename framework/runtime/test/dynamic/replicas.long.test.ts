@@ -66,10 +66,10 @@ it("follows replicas from an earlier release through an upgrade, beyond max_payl
   const long = "x".repeat(50_000)
   await Promise.all(["r1", "r2"].map((replica) => start(replica, noteClass(2, long), "current")))
   await expect.poll(() => client.api.classes[0]?.version).toBe(2)
-  expect((await client.methodOf("Note", "write")).parameters?.[0]?.schema).toEqual({
-    type: "string",
-    description: long,
-  })
+  // A replica that starts between the reader's two requests gives only its contract, until the next refresh.
+  await expect
+    .poll(async () => (await client.methodOf("Note", "write")).parameters?.[0]?.schema)
+    .toEqual({ type: "string", description: long })
 })
 
 it("makes only the call with a token from a site that is cut off wait, and serves it once the sites join", async () => {
