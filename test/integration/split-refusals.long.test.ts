@@ -2,6 +2,7 @@ import { ClientId, CORE_ENTRIES, GroupName, Partition } from "@lockstep/core"
 import { append, openConnection } from "@lockstep/nats"
 import { changeOutbox, planSplit } from "@lockstep/operator"
 import { encodeEventPoll, type ReplicationMode } from "@lockstep/replication"
+import { ask, STATUS } from "@lockstep/runtime"
 import {
   type ActorContext,
   Command,
@@ -15,6 +16,7 @@ import {
 } from "lockstep"
 import { develop } from "lockstep/develop"
 import { expect, it, onTestFinished } from "vitest"
+import { serve } from "../../framework/runtime/src/control/serve.ts"
 
 const BYZANTINE = { faults: 1, faultModel: "byzantine" } as const
 const group = GroupName("main")
@@ -93,6 +95,17 @@ it("a group with paused channels or a stopped replica is refused", async () => {
 
   await hosts[2]?.drain()
   expect(await verdictOn(2)).toMatch(/^unready: .*replica r2 does not respond/)
+})
+
+it("a group with a replica of an earlier release is refused", async () => {
+  const { hosts, connection, verdictOn } = await start()
+  const reports = await ask(STATUS, { connection, group }, undefined, { replicas: ["r2"], timeoutMs: 5000 })
+  const earlier = reports.get("r2")
+  Reflect.deleteProperty(earlier ?? {}, "splits")
+  await hosts[2]?.drain()
+  onTestFinished(serve(STATUS, { connection, group, replica: "r2" }, () => earlier))
+
+  expect(await verdictOn(2)).toMatch(/^unfit: .*replica r2 runs an earlier version.*upgrade it/)
 })
 
 it("a group with erasure-coded checkpoints is refused", async () => {
