@@ -12,6 +12,7 @@ import { LIMITED_CALLER, SimulatedPartition, type SplittingMode, witnessesOf } f
 import type { GroupPlan, SplitScenario } from "./scenario.ts"
 
 const SUPERVISOR_POLL_MS = 50
+const ROLLBACK_AFTER_MS = 15_000
 
 interface GroupOptions {
   readonly root: World<SplitScenario>
@@ -167,9 +168,20 @@ export class SimulatedGroup {
     if (!isCalm || !this.machines.every(({ isReady }) => isReady))
       return schedule.after(SUPERVISOR_POLL_MS, "a supervisor looks", () => this.rollOut(remaining))
     this.isRollingOut = next !== undefined
-    next?.upgrade(() =>
-      schedule.after(this.#random.exponential(200), "the next machine", () => this.rollOut(rest)),
-    )
+    next?.deploy(1, () => {
+      schedule.after(this.#random.exponential(200), "the next machine", () => this.rollOut(rest))
+      if (this.#root.scenario.skipsDay)
+        schedule.after(ROLLBACK_AFTER_MS, "an operator looks", () => this.#rollBackIfAsked(next, rest))
+    })
+  }
+
+  /** After ten minutes of mixed builds, a kill leaves results that only the old build can certify (decision 17). */
+  #rollBackIfAsked(machine: SimulatedMachine, remaining: Array<SimulatedMachine>): void {
+    const isLatest = remaining.every(({ build }) => build === 0)
+    if (!isLatest || !machine.asksForOldBuild) return
+    this.#root.count("split: a rollout needs the old build")
+    remaining.unshift(machine) // the waiting supervisor takes it next
+    machine.deploy(0)
   }
 
   #hasRecovered({ index }: SimulatedMachine): boolean {
@@ -192,7 +204,6 @@ export class SimulatedGroup {
         for (const { world } of this.partitions) world.inject(fault)
       },
       mayLoseDisk: () => this.partitions.every(({ world }) => world.modeRun.mayLoseDisk?.(index) !== false),
-      mustDrain: this.#root.scenario.skipsDay,
     })
   }
 }

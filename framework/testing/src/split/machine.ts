@@ -15,8 +15,6 @@ interface MachineOptions extends Pick<HostProcess, "index" | "plan" | "random" |
   /** Injects a fault into this machine's replica of every partition. */
   readonly injectEverywhere: (fault: Fault) => void
   readonly mayLoseDisk: () => boolean
-  /** Once a mix of builds has lasted ten minutes, a restart without a drain needs an operator (decision 17). */
-  readonly mustDrain: boolean
 }
 
 /** One process that hosts its replicas of all partitions of a group. They fail together. */
@@ -56,6 +54,11 @@ export class SimulatedMachine implements HostProcess {
     return this.isRunning && this.hosts.every((host) => !host.hasFiles || host.status?.caughtUp === true)
   }
 
+  /** Whether a replica tells its operator to bring the old build back. */
+  get asksForOldBuild(): boolean {
+    return this.hosts.some(({ status }) => status?.waits?.includes("cannot switch builds yet") === true)
+  }
+
   start(): void {
     this.#reread()
     this.#options.world.schedule.after(this.random.exponential(REREAD_MEAN_MS), "a machine rereads", () =>
@@ -79,20 +82,20 @@ export class SimulatedMachine implements HostProcess {
     }
   }
 
-  /** Restarts the process with the next build, with or without a drain. */
-  upgrade(onStarted: () => void): void {
+  /** Restarts the process with this build, with or without a drain. */
+  deploy(build: number, onStarted: () => void = () => undefined): void {
     const { schedule } = this.#options.world
     let draining = 1
     const onStopped = (): void => {
       if (--draining > 0) return
       const downMs = this.random.exponential(200)
-      this.build++
+      this.build = build
       this.#stopFor(downMs)
       this.#outages--
       schedule.after(downMs + 1, "a machine has a new build", onStarted)
     }
     this.#outages++
-    for (const { replica } of this.random.chance(0.7) || this.#options.mustDrain ? this.hosts : []) {
+    for (const { replica } of this.random.chance(0.7) ? this.hosts : []) {
       draining++
       stopGracefully(replica, { schedule, ...SHUTDOWN, onStopped })
     }
