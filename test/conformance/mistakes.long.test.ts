@@ -82,23 +82,30 @@ describe.concurrent.each(Object.entries(LONE_MODES))("with %s", (name, mode) => 
     rig = await Rig.start(name, mode)
     await Promise.all(cells.map(([kind, mistake]) => rig.actor(mistake, kind).add()))
     await Promise.all(ALL_MISTAKES.map((mistake) => rig.actor(mistake, "migration").age()))
-    await rig.deploy(2)
   }, 120_000)
 
   afterAll(() => rig.close())
 
   describe("a mistake costs only the call that hits it", { concurrent: false, timeout: 120_000 }, () => {
-    it.for(cells)("%s %s", async ([kind, mistake], { expect }) => {
-      const events = rig.listen()
-      await rig.provoke(expect, kind, mistake)
-      if (mistake === "rejects") {
-        const report = kind === "effect" ? "effect-failed" : "actor-threw"
-        await expect.poll(() => JSON.stringify(events(report)), SOON).toContain("a late bug")
-      } else if (kind !== "migration") expect(await rig.actor(mistake, kind).read()).toBe(1)
-      expect(await rig.actor(mistake, `beside the ${kind}`).add()).toBe(1)
-      const causes = [CAUSES[mistake] ?? []].flat()
-      expect(events("stuck").map(({ cause }) => cause)).toEqual(causes)
-      await expect.poll(() => events("started"), SOON).toHaveLength(causes.length)
+    // Filling the heap takes CPU time too, so a short limit of time could come before the limit of memory.
+    describe.each([
+      [5000, cells.filter(([, mistake]) => mistake === "allocates")],
+      [300, cells.filter(([, mistake]) => mistake !== "allocates")],
+    ])("within %i ms", (cpuMsMax, limited) => {
+      beforeAll(() => rig.deploy(2, cpuMsMax), 120_000)
+
+      it.for(limited)("%s %s", async ([kind, mistake], { expect }) => {
+        const events = rig.listen()
+        await rig.provoke(expect, kind, mistake)
+        if (mistake === "rejects") {
+          const report = kind === "effect" ? "effect-failed" : "actor-threw"
+          await expect.poll(() => JSON.stringify(events(report)), SOON).toContain("a late bug")
+        } else if (kind !== "migration") expect(await rig.actor(mistake, kind).read()).toBe(1)
+        expect(await rig.actor(mistake, `beside the ${kind}`).add()).toBe(1)
+        const causes = [CAUSES[mistake] ?? []].flat()
+        expect(events("stuck").map(({ cause }) => cause)).toEqual(causes)
+        await expect.poll(() => events("started"), SOON).toHaveLength(causes.length)
+      })
     })
 
     const migrated = cells.filter(([kind]) => kind === "migration")
@@ -130,7 +137,6 @@ class Rig {
       module: new URL("buggy.ts", import.meta.url),
       names: ["r0"],
       disks: true,
-      settings: { watchdogCpuMsMax: 300 },
       env: { BUGGY_MODE: name, BUGGY_VERSION: "1", NODE_OPTIONS: `${ON_PACKAGE} --max-old-space-size=256` },
     })
     return new Rig(mode, group, await group.connect())
@@ -146,10 +152,13 @@ class Rig {
     return client.actor(buggyIn(this.mode, mistake, 1), key)
   }
 
-  async deploy(version: number): Promise<void> {
+  async deploy(version: number, watchdogCpuMsMax = 300): Promise<void> {
     clearInterval(this.#supervisor)
     await this.#group.replica("r0").stop()
-    const replica = await this.#group.add("r0", { env: { BUGGY_VERSION: String(version) } })
+    const replica = await this.#group.add("r0", {
+      env: { BUGGY_VERSION: String(version) },
+      settings: { watchdogCpuMsMax },
+    })
     // New code retries the suspended runs. One that is still stuck may end the process, before or after it is ready.
     await vi.waitFor(() => replica.start(), SOON)
     this.#supervisor = setInterval(() => replica.running || void replica.spawn(), 10)
