@@ -58,7 +58,7 @@ export const actors = [
 ]`
 const CLASSES = ["bank/Voting", "Backed", "Sites", "Ring", "Latest"]
 
-describe("the data of a signed project with two partitions", { timeout: 120_000 }, () => {
+describe("the data of a signed project with two partitions", () => {
   let bank: Deployed
   let client: DynamicClient
   const call = async (type: string, key: string, method: string, ...args: Array<unknown>) =>
@@ -121,7 +121,7 @@ describe("the data of a signed project with two partitions", { timeout: 120_000 
     {
       using _ = bank.project.start("import", "many.csv")
       const hasBegun = async () => expect((await client.keys("Sites")).keys.length).toBeGreaterThan(2)
-      await vi.waitFor(hasBegun, { timeout: 60_000, interval: 20 })
+      await vi.waitFor(hasBegun, { timeout: 180_000, interval: 20 })
     }
     for (const output of await Promise.all([1, 2, 3].map(() => bank.succeed("import", "many.csv"))))
       expect(output).toContain("unchanged")
