@@ -102,10 +102,15 @@ export class LogConsumerPool {
     this.#dropSpare() // the spare starts after `fromSeq`
     // If every server is suspect, avoid only the most recent suspect.
     if (this.#hosts.every((host) => this.#suspects.includes(host))) this.#suspects = this.#suspects.slice(-1)
-    return this.#createAvoiding(fromSeq, INACTIVE_MS_MAX, [
+    const consumer = await this.#createAvoiding(fromSeq, INACTIVE_MS_MAX, [
       ...this.#suspects,
       ...(avoidHost === undefined ? [] : [avoidHost]),
     ])
+    const latest = this.#suspects.at(-1)
+    if (latest === undefined || consumer.host !== latest || this.#hosts.length < 2) return consumer
+    // If only one server of three is wanted, about one search in 130 misses it. Any other copy is then better.
+    this.delete(consumer)
+    return this.#createAvoiding(fromSeq, INACTIVE_MS_MAX, [latest])
   }
 
   /** Creates a consumer of the leader's copy. Rejects if the log has no leader. */

@@ -52,6 +52,22 @@ describe("the consumers of a log", () => {
     expect((await consumers.take(1)).host).not.toBe("n2")
   })
 
+  it("leave the latest suspect even if no placement reaches a trusted server", async () => {
+    const cluster = clusterOf(["n0", "n1"])
+    const consumers = new LogConsumerPool(cluster.connection, "LOG", ["n0", "n1"])
+    consumers.setHosts(["n0", "n1", "n2"])
+    await consumers.take(1)
+    expect(cluster.hosts()).toEqual(["n0"])
+  })
+
+  it("use a suspect server if the cluster offers no other", async () => {
+    const cluster = clusterOf(["n1"])
+    const consumers = new LogConsumerPool(cluster.connection, "LOG", ["n0", "n1"])
+    consumers.setHosts(["n0", "n1", "n2"])
+    await consumers.take(1)
+    expect(cluster.hosts()).toEqual(["n1"])
+  })
+
   it("drop the spare at the consumer limit, because another replica may need the slot", async () => {
     const cluster = clusterOf(["n0", "n1"], 2)
     const consumers = new LogConsumerPool(cluster.connection, "LOG", [])
