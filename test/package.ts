@@ -6,6 +6,9 @@ import { setTimeout as sleep } from "node:timers/promises"
 /** The repository's root, which is the published package. */
 export const PACKAGE = join(import.meta.dirname, "..")
 
+/** A module for `node --import` that makes a process run the bundled package, instead of the workspaces. */
+export const PACKAGE_HOOKS = new URL("groups/package-hooks.mjs", import.meta.url).href
+
 /**
  * Rebuilds dist/ if `tsc -b` has compiled anything since it was built. Tests run their processes on this bundle,
  * because it is what users run, and it starts in a third of the time that the workspaces' modules take.

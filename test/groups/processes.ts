@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { ReplicaProcess } from "lockstep/replica"
 import { type Client, connect, type ConnectOptions } from "lockstep"
 import { type Server, startServer } from "lockstep/develop"
-import { buildPackage } from "../package.ts"
+import { buildPackage, PACKAGE_HOOKS } from "../package.ts"
 
 await buildPackage()
 
@@ -13,7 +13,7 @@ await buildPackage()
 export const TYPESCRIPT = `--import ${new URL("../../infra/scripts/ts-hooks.mjs", import.meta.url).href}`
 
 /** Node options that also make the process run the bundled package, instead of the workspaces. */
-export const ON_PACKAGE = `${TYPESCRIPT} --import ${new URL("package-hooks.mjs", import.meta.url).href}`
+export const ON_PACKAGE = `${TYPESCRIPT} --import ${PACKAGE_HOOKS}`
 
 /** Settings (named as in the configuration file) and environment of a replica process. */
 export interface Launch {

@@ -3,6 +3,9 @@ import { createInterface } from "node:readline"
 import type { Readable } from "node:stream"
 import { fileURLToPath } from "node:url"
 import { expect } from "vitest"
+import { buildPackage, PACKAGE_HOOKS } from "../../../test/package.ts"
+
+await buildPackage()
 
 /** The built replica program, running as a child process. */
 export interface Program extends AsyncDisposable {
@@ -43,9 +46,10 @@ export async function get(url: string): Promise<{ readonly status: number; reado
 /** Starts the program. `settings` are `LOCKSTEP_…` variables without that prefix. */
 export function run(settings: Readonly<Record<string, string>>): Program {
   const variables = Object.entries(settings).map(([name, value]) => [`LOCKSTEP_${name}`, value])
-  const child = spawn(process.execPath, [beside("../dist/main.js")], {
+  const { PATH, NODE_COMPILE_CACHE } = process.env // see vitest.config.ts
+  const child = spawn(process.execPath, ["--import", PACKAGE_HOOKS, beside("../dist/main.js")], {
     stdio: ["ignore", "pipe", "pipe", "ipc"],
-    env: { PATH: process.env["PATH"], ...Object.fromEntries(variables) },
+    env: { PATH, NODE_COMPILE_CACHE, ...Object.fromEntries(variables) },
   })
   const killChild = (): void => void child.kill("SIGKILL")
   process.once("exit", killChild)

@@ -26,21 +26,15 @@ function built(name: string, files: Partial<typeof FILES> = {}) {
   }
   const program = `
     import { defineActors } from "@lockstep/actor"
-    import { describeBuild } from "${root}framework/runtime/src/build/build.ts"
+    import { describeBuild } from "${root}framework/runtime/dist/build/build.js"
     const { Account } = await import("${join(folder, name, "actors.mjs")}")
     const { digest, parts, classes } = describeBuild(defineActors([Account]), { determinism: "guarded" })
     console.log(JSON.stringify({ digest, parts: Object.fromEntries(parts), classes: Object.fromEntries(classes) }))`
-  writeFileSync(join(folder, name, "program.mts"), program)
-  const { stdout, stderr } = spawnSync(
-    process.execPath,
-    [
-      "--conditions=@lockstep/source",
-      "--import",
-      join(root, "infra/scripts/ts-hooks.mjs"),
-      join(folder, name, "program.mts"),
-    ],
-    { encoding: "utf8", cwd: root },
-  )
+  writeFileSync(join(folder, name, "program.mjs"), program)
+  const { stdout, stderr } = spawnSync(process.execPath, [join(folder, name, "program.mjs")], {
+    encoding: "utf8",
+    cwd: root,
+  })
   expect(stderr).toBe("")
   return JSON.parse(stdout) as { digest: string; parts: Record<string, string>; classes: object }
 }
