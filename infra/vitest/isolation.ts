@@ -13,3 +13,8 @@ const SIGNS = [
 export function needsOwnProcess(text: string): boolean {
   return SIGNS.some((sign) => sign.test(text))
 }
+
+/** Whether a test file with this text mocks or reloads modules. Vitest cannot do that inside a bundle. */
+export function replacesModules(text: string): boolean {
+  return /\bvi\.(mock|doMock|resetModules)\(/.test(text)
+}
