@@ -39,6 +39,7 @@ import { ClientRequest } from "./request.ts"
 import { ModeOptionMismatchTracker } from "./setting-mismatches.ts"
 import { decodeSnapshot, encodeSnapshot } from "./snapshot.ts"
 import { CheckpointFinder } from "./checkpoint-finder.ts"
+import { checkTransition, isRunning, type Phase, phaseWithoutDownload, type RunningPhase } from "./phase.ts"
 
 /** Interval between a replica's status broadcasts. */
 const REPORT_MS = 1000
@@ -70,20 +71,13 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
    * replica can tell a client whether the client's batch had started executing in that term.
    */
   #formerPrimary: Primary | undefined
-  #fetch: CheckpointDownload | undefined
+  #phase: Phase = { _tag: "Following" }
   #compaction: Compaction | undefined
-  /**
-   * The ongoing search for a peer's checkpoint. A replica needs such a checkpoint if log entries were deleted
-   * before the replica read them. Undefined at all other times.
-   */
-  #lagging: CheckpointFinder | undefined
   /** The first entry after a gap in the log, or 0 if no gap was found. */
   #firstSeqAfterGap = 0
   #outputs: Array<ReplicaOutput> = []
   /** The last entry that was already in the log when this replica started. */
   #replayUntil: number | undefined
-  #halted: HaltReport | undefined
-  #isDone = false
   #malformed = 0
   #reportedAtMs = Number.NEGATIVE_INFINITY
   readonly #settingMismatches: ModeOptionMismatchTracker
@@ -123,17 +117,17 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     const { seq: applied, chain } = this.#logCursor
     const { lastCheckpoint, actors, sessions } = this.#store
     const { outbox } = this.#store.storedOutbox
+    const halted = this.#phase._tag === "Halted" ? this.#phase.report : undefined
     const isCurrent =
-      this.#isCaughtUp && this.#fetch === undefined && this.#logCursor.waitReason === undefined
-    const backup =
-      isCurrent && this.#halted === undefined && this.#role instanceof Backup ? this.#role : undefined
+      this.#isCaughtUp && this.#running._tag === "Following" && this.#logCursor.waitReason === undefined
+    const backup = isCurrent && halted === undefined && this.#role instanceof Backup ? this.#role : undefined
     const hasLostWrites = backup?.hasLostWrites === true
     return {
       applied,
       chain,
       from: Math.max(1, applied),
       caughtUp: isCurrent && !hasLostWrites,
-      halted: this.#halted,
+      halted,
       actors,
       resident: actors,
       sessions,
@@ -145,7 +139,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       onProbation: this.#options.probation === "open",
       probation: this.#options.probation,
       schema: supportedSchemaOf(this.#state),
-      waits: hasLostWrites ? LOST_WRITES : (this.#lagging?.waitReason ?? this.#logCursor.waitReason),
+      waits: hasLostWrites ? LOST_WRITES : (this.#running.finder?.waitReason ?? this.#logCursor.waitReason),
       repeated: 0,
       malformed: this.#malformed,
       term: termStatus(this.#state, this.#role, backup?.offer),
@@ -161,10 +155,15 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     }
   }
 
+  /** The current phase, or the last one before the replica ended. */
+  get #running(): RunningPhase {
+    return isRunning(this.#phase) ? this.#phase : this.#phase.last
+  }
+
   /** Whether the replica has read all entries that were in the log when it started. */
   get #isCaughtUp(): boolean {
     return (
-      this.#lagging === undefined &&
+      this.#running.finder === undefined &&
       this.#replayUntil !== undefined &&
       this.#logCursor.seq >= this.#replayUntil
     )
@@ -177,15 +176,30 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     const stallMs = this.#state.nowMs - beforeMs - IDLE_MS
     if (stallMs > 0 && this.#role instanceof Primary) this.#role.excludeStall(stallMs)
     this.#outputs = []
-    if (this.#halted !== undefined || this.#isDone) return this.#outputs
+    if (!isRunning(this.#phase)) return this.#outputs
     try {
       if (this.#canReadOutbox) this.#handleInput(input)
-      if (this.#halted === undefined && !this.#isDone) this.#finishStep()
+      if (isRunning(this.#phase)) this.#finishStep()
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause
       this.#rejoin("store-damaged", cause.message)
     }
     return this.#outputs
+  }
+
+  #enter(next: Phase): void {
+    checkTransition(this.#phase, next)
+    this.#phase = next
+  }
+
+  #isIn(tag: Phase["_tag"]): boolean {
+    return this.#phase._tag === tag
+  }
+
+  /** Begins or ends the search for a checkpoint. A download continues. */
+  #setFinder(finder: CheckpointFinder | undefined): void {
+    const phase = this.#phase
+    this.#enter(phase._tag === "Fetching" ? { ...phase, finder } : phaseWithoutDownload(finder))
   }
 
   /** False if the replica has stored messages or timers, but its classes have turned messaging off. */
@@ -241,7 +255,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
         return
       case "Journaled":
         this.#store.journaled(input.write)
-        return this.#fetch === undefined ? role.journaled() : undefined
+        return this.#isIn("Fetching") ? undefined : role.journaled()
       case "Executed":
         return role.executed(input.executed)
       case "HandOver":
@@ -262,7 +276,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       )
     const firstSeq = Math.max(log.firstSeq, this.#firstSeqAfterGap)
     const isBehind = firstSeq > Math.max(1, this.#logCursor.seq)
-    this.#lagging = isBehind ? new CheckpointFinder(firstSeq) : undefined
+    this.#setFinder(isBehind ? new CheckpointFinder(firstSeq) : undefined)
     this.#replayUntil ??= this.#logCursor.replayUntil(log)
     if (!isBehind) this.#logCursor.attached(log, this.#state.nowMs)
     else if (this.#role instanceof Primary) this.#resign(this.#role, "failover")
@@ -272,12 +286,13 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     const standing = this.#logCursor.tick(this.#state.nowMs)
     if (standing === "reattach") this.#state.emit({ _tag: "Reattach" })
     else if (standing !== "wait") this.#handleBrokenLog(standing)
-    if (this.#halted !== undefined) return
+    if (this.#isIn("Halted")) return
     this.#store.tick()
     if (this.#compaction?.tick(this.#role.freshAtMs) === true) this.#compaction = undefined
-    if (this.#fetch?.isIdle(this.#state.nowMs) === true) this.#fetch = undefined
-    if (this.#fetch === undefined) this.#searchForCheckpoint()
-    if (this.#fetch === undefined && (this.#role instanceof Primary || this.#isCaughtUp)) this.#role.tick()
+    if (this.#phase._tag === "Fetching" && this.#phase.download.isIdle(this.#state.nowMs))
+      this.#enter(phaseWithoutDownload(this.#phase.finder))
+    if (this.#phase._tag === "Searching") this.#searchForCheckpoint(this.#phase.finder)
+    if (!this.#isIn("Fetching") && (this.#role instanceof Primary || this.#isCaughtUp)) this.#role.tick()
     if (this.#state.nowMs - this.#reportedAtMs < REPORT_MS) return
     this.#reportedAtMs = this.#state.nowMs
     this.#state.emit({ _tag: "SendToPeer", bytes: encodeStatusReportForPeers(this.#state) })
@@ -289,7 +304,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
    * entries.
    */
   #follow(entry: Entry): boolean {
-    if (this.#lagging !== undefined) return false
+    if (this.#running.finder !== undefined) return false
     const continuation = this.#logCursor.follow(entry)
     if (continuation === "again") return true
     if (continuation === "reattach") {
@@ -373,7 +388,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     const { term } = this.#terms.current
     const role = this.#role
     const isBounded = request._tag === "Read" && request.maxStalenessMs !== undefined
-    if (isBounded && role instanceof Backup && this.#fetch === undefined) return role.handleRequest(request)
+    if (isBounded && role instanceof Backup && !this.#isIn("Fetching")) return role.handleRequest(request)
     if (role instanceof Primary && request.term === term) return role.handleRequest(request)
     this.#redirect(request)
   }
@@ -423,15 +438,14 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     if (message._tag === "LeaseGrant")
       return role instanceof Primary ? role.handleLeaseGrant(peer, message) : undefined
     if (message._tag === "Plea") return this.#offerCheckpoint(peer, message.firstSeq)
-    if (role instanceof Primary || this.#fetch !== undefined) return
+    if (role instanceof Primary || this.#isIn("Fetching")) return
     // until the log is replayed, this replica's view of the primary may be outdated
-    if (this.#lagging === undefined && !this.#isCaughtUp) return
+    if (this.#isIn("Following") && !this.#isCaughtUp) return
     if (message._tag === "LeaseRequest")
       return this.#isCaughtUp ? role.handleLeaseRequest(peer, message) : undefined
-    const isShip = message._tag === "Ship"
-    const need =
-      this.#lagging?.handleMessage(peer, message) ??
-      (isShip && !this.#lagging ? role.handleShip(peer, message) : undefined)
+    let need: CheckpointSource | undefined
+    if (this.#phase._tag === "Searching") need = this.#phase.finder.handleMessage(peer, message)
+    else if (message._tag === "Ship") need = role.handleShip(peer, message)
     if (need !== undefined) this.#startFetch(need)
   }
 
@@ -446,15 +460,15 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     if (verdict !== undefined) this.#halt("other-setting", verdict)
   }
 
-  #searchForCheckpoint(): void {
-    const plea = this.#lagging?.tick(this.#state.nowMs) ?? []
+  #searchForCheckpoint(finder: CheckpointFinder): void {
+    const plea = finder.tick(this.#state.nowMs)
     if ("from" in plea) this.#startFetch(plea)
     else this.#state.emit(...plea)
   }
 
   #offerCheckpoint(to: ReplicaId, firstSeq: number): void {
     const { position: checkpoint, log } = this.#store.lastCheckpoint
-    if (this.#lagging !== undefined) return
+    if (this.#running.finder !== undefined) return
     if (log + 1 < firstSeq) this.#store.wantsCheckpoint = true
     else this.#state.emit({ _tag: "SendToPeer", to, bytes: encodeCheckpointOffer({ checkpoint, log }) })
   }
@@ -467,16 +481,16 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
    * state, and receives all records from the primary again.
    */
   #startFetch({ from, checkpoint }: CheckpointSource): void {
-    if (checkpoint === undefined)
-      return this.#lagging === undefined ? this.#installEmptyCheckpoint() : undefined
+    if (checkpoint === undefined) return this.#isIn("Following") ? this.#installEmptyCheckpoint() : undefined
     const { nowMs, emit } = this.#state
-    this.#fetch = new CheckpointDownload(from, {
+    const download = new CheckpointDownload(from, {
       seq: checkpoint,
       staged: this.#options.staged ?? [],
       read: (header) => decodeSnapshot(header),
       nowMs,
     })
-    emit(this.#fetch.begin())
+    this.#enter({ _tag: "Fetching", download, finder: this.#running.finder })
+    emit(download.begin())
   }
 
   /**
@@ -486,27 +500,24 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   #installEmptyCheckpoint(): void {
     const nothing = { position: 0, spans: [], log: this.#logCursor.position, root: new StateTree().root() }
     const checkpoint = { seq: 0, header: encodeSnapshot(nothing, this.#terms), buckets: new Map() }
-    this.#isDone = true
+    this.#enter({ _tag: "Replaced", last: this.#running })
     this.#state.emit({ _tag: "Install", checkpoint })
   }
 
   #handleFetchReply(input: ReplicaInput & { readonly _tag: "Answer" }): void {
-    const fetch = this.#fetch
-    if (fetch === undefined || input.from !== fetch.from) return
-    const outputs = fetch.handleReply(input.answer, this.#state.nowMs)
-    if (outputs === "gone") {
-      this.#fetch = undefined
-      return
-    }
+    if (this.#phase._tag !== "Fetching" || input.from !== this.#phase.download.from) return
+    const { download, finder } = this.#phase
+    const outputs = download.handleReply(input.answer, this.#state.nowMs)
+    if (outputs === "gone") return this.#enter(phaseWithoutDownload(finder))
     this.#state.emit(...outputs)
-    const checkpoint = fetch.complete
+    const checkpoint = download.complete
     if (checkpoint === undefined) return
-    this.#isDone = true
+    this.#enter({ _tag: "Replaced", last: this.#running })
     this.#state.emit({ _tag: "Install", checkpoint })
   }
 
   #checkpoint(): void {
-    if (this.#fetch !== undefined) return
+    if (this.#isIn("Fetching")) return
     // the log may be truncated past this replica's checkpoint
     if (this.#isCaughtUp && this.#store.lastCheckpoint.log < this.#terms.current.logBelow)
       this.#store.wantsCheckpoint = true
@@ -526,17 +537,18 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     if (mayBeWhole) this.#state.emit({ _tag: "Reattach", complaint: this.#haltReport(reason, detail) })
     else if (goesOnAt === undefined) this.#halt(reason, detail)
     // a checkpoint from beyond the gap covers the missing entries
-    else this.#lagging = new CheckpointFinder((this.#firstSeqAfterGap = goesOnAt))
+    else this.#setFinder(new CheckpointFinder((this.#firstSeqAfterGap = goesOnAt)))
   }
 
   #rejoin(reason: HaltReport["reason"], detail: string): void {
-    this.#isDone = true
+    this.#enter({ _tag: "Replaced", last: this.#running })
     this.#outputs = [{ _tag: "Rejoin", report: this.#haltReport(reason, detail) }]
   }
 
   #halt(reason: HaltReport["reason"], detail: string): void {
-    this.#halted = this.#haltReport(reason, detail)
-    this.#state.emit({ _tag: "Halt", report: this.#halted })
+    const report = this.#haltReport(reason, detail)
+    this.#enter({ _tag: "Halted", last: this.#running, report })
+    this.#state.emit({ _tag: "Halt", report })
   }
 
   #haltReport(reason: HaltReport["reason"], detail: string): HaltReport {
