@@ -4,6 +4,7 @@ const BATCH = "replication/src/outbox/batch.ts"
 const INBOUND = "replication/src/outbox/inbound-channels.ts"
 const OUTBOUND = "replication/src/outbox/outbound-channels.ts"
 const OUTBOX = "replication/src/outbox/outbox.ts"
+const SCHEDULER = "replication/src/outbox/timer-scheduler.ts"
 const RECEIVER = "replication/src/messaging/delivery/channel-receiver.ts"
 const SENDER = "replication/src/messaging/delivery/channel-sender.ts"
 const ROSTERS = "replication/src/messaging/delivery/peer-rosters.ts"
@@ -270,7 +271,7 @@ export const MESSAGING_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "no-hop-limit",
     bug: "a chain of messages never ends",
-    file: OUTBOX,
+    file: "replication/src/outbox/message-router.ts",
     find: "message.hops < hops",
     replace: "message.hops >= 0",
     seed: 0,
@@ -302,7 +303,7 @@ export const MESSAGING_MUTANTS: ReadonlyArray<Mutant> = [
     bug: "a full partition ignores acknowledgements",
     file: OUTBOX,
     find: 'entry._tag === "Ack"',
-    replace: 'entry._tag === "Ack" && this.backlog.bytes < this.#settings.limits.partitionBacklogBytes',
+    replace: 'entry._tag === "Ack" && this.backlog.bytes < this.settings.limits.partitionBacklogBytes',
     seed: 63,
     seedsMax: 600,
     mode,
@@ -323,7 +324,7 @@ export const MESSAGING_MUTANTS: ReadonlyArray<Mutant> = [
     file: OUTBOX,
     find: 'if (entry._tag !== "Inbound" ||',
     replace:
-      'if (entry._tag === "Inbound" && this.#settings.isPaused)\n      for (const bytes of entry.batches)\n        this.inbound.count({ from: entry.from, voter, batch: readBatch(bytes) }, { ...this.#options, ...this.#settings.limits })\n    if (entry._tag !== "Inbound" ||',
+      'if (entry._tag === "Inbound" && this.settings.isPaused)\n      for (const bytes of entry.batches)\n        this.inbound.count({ from: entry.from, voter, batch: readBatch(bytes) }, { ...this.#state.options, ...this.settings.limits })\n    if (entry._tag !== "Inbound" ||',
     seed: 35,
     seedsMax: 600,
     mode,
@@ -331,7 +332,7 @@ export const MESSAGING_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "reset-returns-to-oldest",
     bug: "a reset to the oldest kept batch executes batches again",
-    file: OUTBOX,
+    file: "replication/src/outbox/operator-changes.ts",
     find: ", timeUs: cursor.timeUs",
     replace: "",
     seed: 4,
@@ -341,9 +342,9 @@ export const MESSAGING_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "fired-timer-stays",
     bug: "a timer that has fired is not removed",
-    file: OUTBOX,
-    find: "if (timer.everyMs === 0) this.timers.delete(timer)",
-    replace: "if (timer.everyMs === 0) this.timers.set({ ...timer, firing: 0, dueMs: timer.dueMs + 1000 })",
+    file: SCHEDULER,
+    find: "if (timer.everyMs === 0) timers.delete(timer)",
+    replace: "if (timer.everyMs === 0) timers.set({ ...timer, firing: 0, dueMs: timer.dueMs + 1000 })",
     seed: 0,
     seedsMax: 600,
     mode,
@@ -351,9 +352,9 @@ export const MESSAGING_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "timer-fires-early",
     bug: "any entry fires a timer that is almost due",
-    file: OUTBOX,
-    find: "timer.dueMs > this.#nowMs",
-    replace: "timer.dueMs > this.#nowMs + 50",
+    file: SCHEDULER,
+    find: "timer.dueMs > nowMs",
+    replace: "timer.dueMs > nowMs + 50",
     seed: 55,
     seedsMax: 600,
     mode,
@@ -361,8 +362,8 @@ export const MESSAGING_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "cancel-races",
     bug: "a cancelled timer whose handler has not run still runs",
-    file: OUTBOX,
-    find: "this.#dequeue(timer.firing)",
+    file: SCHEDULER,
+    find: "this.#state.dequeue(timer.firing)",
     replace: "",
     seed: 4,
     seedsMax: 600,

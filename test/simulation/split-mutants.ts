@@ -2,7 +2,8 @@ import type { Mutant } from "./mutant-list.ts"
 
 const TRACKER = "replication/src/split/tracker.ts"
 const OPERATOR = "replication/src/placement/split.ts"
-const OUTBOX = "replication/src/outbox/outbox.ts"
+const OUTBOX = "replication/src/outbox/outbox-splits.ts"
+const ROUTER = "replication/src/outbox/message-router.ts"
 const HANDOVER = "replication/src/outbox/handover.ts"
 const EXECUTION = "replication/src/modes/state-machine/batch-executor.ts"
 const EVENTS = "replication/src/messaging/events/"
@@ -14,7 +15,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     name: "split-without-drain",
     bug: "a partition divides while its channels hold batches",
     file: OUTBOX,
-    find: "!this.#holdsMessagesTo(to.group) ||",
+    find: "!this.#router.holdsMessagesTo(to.group) ||",
     replace: "true ||",
     mode: "splits",
     seed: 2,
@@ -23,7 +24,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "linked-group-not-held",
     bug: "a linked group keeps sending to a group that splits",
-    file: OUTBOX,
+    file: ROUTER,
     find: "heldFor === group || heldFor ===",
     replace: "heldFor ===",
     mode: "splits",
@@ -33,8 +34,8 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "outgoing-link-not-held",
     bug: "a group that splits keeps sending to its linked groups",
-    file: OUTBOX,
-    find: "heldFor === group || heldFor === this.address.group",
+    file: ROUTER,
+    find: "heldFor === group || heldFor === this.#state.address.group",
     replace: "heldFor === group",
     mode: "splits",
     seed: 5,
@@ -84,8 +85,8 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     name: "release-reorders",
     bug: "held messages leave in reverse",
     file: OUTBOX,
-    find: "message } of this.#held.values())",
-    replace: "message } of [...this.#held.values()].toReversed())",
+    find: "message } of held.values())",
+    replace: "message } of [...held.values()].toReversed())",
     mode: "splits",
     seed: 6,
     seedsMax: 500,
@@ -275,7 +276,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     name: "inherited-events-trimmed",
     bug: "a parent trims events that its children have yet to copy",
     file: OUTBOX,
-    find: "this.events.pinned = division?.handover.events ?? NONE",
+    find: "this.#state.events.pinned = division?.handover.events ?? []",
     replace: "",
     mode: "splits",
     seed: 26,

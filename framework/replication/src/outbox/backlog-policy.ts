@@ -42,12 +42,14 @@ interface OutboxSizes {
   /** The timers that are not part of the backlog. */
   readonly timers: ClassSizes
   limits(): MessagingLimits
+  /** Returns the current rule `backlogDrains`. */
+  drains(): boolean
   /** Whether a message that seems to be part of a loop waits for the class. */
   hasLoopFor(type: string): boolean
 }
 
 /**
- * Decides what a class at its limit may do. Every decision concerns one class, and follows from replicated state.
+ * Decides what a class at its limit may do. Every decision follows from replicated state.
  *
  * - If its backlog is stuck, the class is held: its handlers and timers wait, which loses nothing.
  * - Otherwise its handlers run, so that the backlog drains. Those that multiply their message make dead letters.
@@ -59,9 +61,18 @@ export class BacklogPolicy {
     this.#sizes = sizes
   }
 
-  /** A loop is never held, because the partitions that it passes through would wait for each other. */
+  /** Whether all timers, deliveries and runs wait. A full backlog does that up to version 3 of the execution rules. */
+  get isStopped(): boolean {
+    const sizes = this.#sizes
+    return sizes.backlog.encoded.bytes >= sizes.limits().partitionBacklogBytes && !sizes.drains()
+  }
+
+  /**
+   * Whether the handlers and timers of a class wait until its channels deliver, or its dead letters are cleared.
+   * A loop is never held, because the partitions that it passes through would wait for each other.
+   */
   isHeld(type: string): boolean {
-    return this.isStuck(type) && !this.#sizes.hasLoopFor(type)
+    return this.isStuck(type) && !this.#sizes.hasLoopFor(type) && this.#sizes.drains()
   }
 
   /** Whether the partition is full, and the class's channels and dead letters alone exceed its share. */

@@ -27,7 +27,7 @@ export function openWorkOf(outbox: TransactionalOutbox, type: string | undefined
       const batch = outbox.outbound.batch(to, number)
       for (const message of batch ? messagesOf(batch) : []) if (isReceiver(to.group, message)) work.messages++
     }
-  for (const { group, message } of outbox.held()) if (isReceiver(group, message)) work.messages++
+  for (const { group, message } of outbox.splits.held()) if (isReceiver(group, message)) work.messages++
   for (const timer of outbox.timers.unordered()) {
     if (timer.name === EXPIRY_TIMER) continue // it is a part of its actor
     const { group, message } = decodeTimerPayload(timer)

@@ -85,7 +85,7 @@ export class SplitTracker {
 
   /** Whether the partition is held, and the receivers have acknowledged all that it had sent over the held channels. */
   get isDrained(): boolean {
-    return this.#state.phase._tag === "Held" && this.#outbox?.isDrained !== false
+    return this.#state.phase._tag === "Held" && this.#outbox?.splits.isDrained !== false
   }
 
   /** Takes a row that storage already has, or its absence. Throws Malformed. */
@@ -150,7 +150,7 @@ export class SplitTracker {
     const last = lastAttemptOf(state, group)
     if (attempt < last || (attempt === last && held === undefined)) return undefined
     const isOwn = group === this.#options.group
-    if (!isOwn) this.#outbox?.raiseLink(group, { partitions, tags })
+    if (!isOwn) this.#outbox?.splits.raiseLink(group, { partitions, tags })
     this.#become({
       ...state,
       attempts: this.#attemptsWith(group, attempt),
@@ -166,7 +166,7 @@ export class SplitTracker {
     const handover = {
       ...host.handOver(attempt.to),
       splitRow: encodeSplitState({ ...shared, phase: { _tag: "Open" } }),
-      outbox: this.#outbox?.handOver({ partitions: attempt.to, tags: attempt.tags }),
+      outbox: this.#outbox?.splits.handOver({ partitions: attempt.to, tags: attempt.tags }),
     }
     this.#become({ ...shared, phase: { _tag: "Divided", attempt, handover, prunedSteps: 0, nextBucket: 0 } })
     return 0
@@ -177,7 +177,7 @@ export class SplitTracker {
     const pruneBucket = host.prunerOf(isGone)
     const end = Math.min(phase.nextBucket + PRUNED_BUCKETS_PER_STEP, STATE_TREE_BUCKET_COUNT)
     let { nextBucket } = phase
-    let rows = this.#outbox?.prune(PRUNED_ROWS_PER_STEP) ?? 0
+    let rows = this.#outbox?.splits.prune(PRUNED_ROWS_PER_STEP) ?? 0
     while (rows < PRUNED_ROWS_PER_STEP && nextBucket < end) rows += pruneBucket(nextBucket++)
     if (nextBucket < STATE_TREE_BUCKET_COUNT) {
       this.#become({ ...this.#state, phase: { ...phase, prunedSteps: phase.prunedSteps + 1, nextBucket } })
@@ -214,7 +214,7 @@ export class SplitTracker {
       hasSplit: state.partitions !== undefined,
       storesForeignActors: isDivided,
     })
-    this.#outbox?.followSplit({
+    this.#outbox?.splits.follow({
       partitions,
       tags,
       ownership: this.#ownership,

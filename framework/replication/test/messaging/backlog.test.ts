@@ -31,7 +31,7 @@ class Rig {
   step(work?: () => void): void {
     const { outbox } = this
     outbox.begin((this.#nowMs += 1000))
-    outbox.fireTimers()
+    outbox.scheduler.fireDue()
     work?.()
     for (const delivery of outbox.takeReady(outbox.settings.limits.perEntry)) {
       const { type } = delivery.message
@@ -51,10 +51,10 @@ class Rig {
   }
 
   change(
-    change: (Parameters<TransactionalOutbox["applyOperatorEntry"]>[0] & { _tag: "Change" })["change"],
+    change: (Parameters<TransactionalOutbox["operatorChanges"]["apply"]>[0] & { _tag: "Change" })["change"],
   ): void {
     const revision = this.outbox.settings.revision + 1
-    this.step(() => this.outbox.applyOperatorEntry({ _tag: "Change", revision, id: "", change }))
+    this.step(() => this.outbox.operatorChanges.apply({ _tag: "Change", revision, id: "", change }))
   }
 
   /** Replaces the outbox with one that has loaded its rows in reverse. Works once. */
@@ -115,7 +115,7 @@ describe("a full backlog", () => {
     rig.command("Seat", sends(1, "Seat", once(0)))
     rig.step()
     const { outbox } = rig
-    expect([outbox.isHeld("Relay"), outbox.dueMs, rig.handled["Seat"]]).toEqual([true, undefined, 1])
+    expect([outbox.policy.isHeld("Relay"), outbox.dueMs, rig.handled["Seat"]]).toEqual([true, undefined, 1])
     expect([outbox.acceptsBatches, outbox.backlog.bytes < 3 * MIB]).toEqual([true, true])
     const to = { group: FAR, partition: Partition(0) }
     for (let i = 0; i < 4; i++) {

@@ -11,7 +11,12 @@ it("keeps no published copy that is beyond the window", () => {
   const own = { group: GroupName("bank"), partition, partitions: 1, logId: "log" }
   const outbox = new TransactionalOutbox({ ...own, quorum: 1, definitions: new Map() })
   const limits = { ...DEFAULT_MESSAGING_LIMITS, windowBatches: 2 }
-  outbox.applyOperatorEntry({ _tag: "Change", revision: 1, id: "limits", change: { _tag: "Limits", limits } })
+  outbox.operatorChanges.apply({
+    _tag: "Change",
+    revision: 1,
+    id: "limits",
+    change: { _tag: "Limits", limits },
+  })
   const from = { group: GroupName("shop"), partition }
   const first = createBatch(CHANNEL_START, 1, [])
   const second = createBatch(first, 2, [])

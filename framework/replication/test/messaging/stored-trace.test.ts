@@ -31,7 +31,7 @@ function chainOf(semantics: number, start: (outbox: TransactionalOutbox) => void
 const called = (trace: string) => (outbox: TransactionalOutbox) =>
   outbox.record({ ...target, trace, hops: 0 }, SEND)
 const received = (trace: string, kind: "message" | "recurring") => (outbox: TransactionalOutbox) =>
-  outbox.post(group, { ...target, kind, senderType: "T", senderKey: "k", trace, hops: 0, missed: 0 })
+  outbox.router.route(group, { ...target, kind, senderType: "T", senderKey: "k", trace, hops: 0, missed: 0 })
 
 it("pins the stored trace contexts of rules 4, and the ids that they derive", () => {
   const derived = [

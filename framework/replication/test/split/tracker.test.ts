@@ -54,9 +54,9 @@ describe("a held partition", () => {
   it("ignores a change of the links that was written before the linked group split", () => {
     const { outbox, takes } = createPartition()
     const change = { _tag: "Link", links: [{ group: other, partitions: 1, quorum: 1, classes: [] }] } as const
-    outbox.applyOperatorEntry({ _tag: "Change", revision: 1, id: "first", change })
+    outbox.operatorChanges.apply({ _tag: "Change", revision: 1, id: "first", change })
     expect([hold(other, 1), release(other, 1, 2)].map(takes)).toEqual([true, true])
-    expect(outbox.applyOperatorEntry({ _tag: "Change", revision: 2, id: "late", change })).toBe(false)
+    expect(outbox.operatorChanges.apply({ _tag: "Change", revision: 2, id: "late", change })).toBe(false)
     expect(outbox.routes.linkTo(other)?.partitions).toBe(2)
   })
 
@@ -64,7 +64,12 @@ describe("a held partition", () => {
     const isDrainedAfterSendingTo = (key: string): boolean => {
       const { outbox, tracker, takes } = createPartition()
       const links = [{ group: other, partitions: 2, quorum: 1, classes: ["T"] }]
-      outbox.applyOperatorEntry({ _tag: "Change", revision: 1, id: "link", change: { _tag: "Link", links } })
+      outbox.operatorChanges.apply({
+        _tag: "Change",
+        revision: 1,
+        id: "link",
+        change: { _tag: "Link", links },
+      })
       const call = { group: other, type: "T", key, member: "m", args: new Uint8Array() }
       outbox.begin(5)
       outbox.record({ type: "T", key, trace: "", hops: 0 }, [{ _tag: "Send", ...call, timer: undefined }])
@@ -91,7 +96,7 @@ describe("a timer whose message waits at the split", () => {
     }
     outbox.begin(5)
     outbox.record({ type: "T", key: staying, trace: "", hops: 0 }, [send])
-    outbox.fireTimers()
+    outbox.scheduler.fireDue()
     outbox.seal()
     takes(hold(own, 1))
     takes({ _tag: "Split", attempt: 1 })

@@ -122,7 +122,7 @@ export class InMemoryMessaging {
   #fireTimers(): boolean {
     const { timers } = this.outbox
     const [timer, number] = [timers.next, this.outbox.lastNumber]
-    const hasMoved = this.#step(() => this.outbox.fireTimers())
+    const hasMoved = this.#step(() => this.outbox.scheduler.fireDue())
     return hasMoved || timers.next !== timer || this.outbox.lastNumber !== number
   }
 

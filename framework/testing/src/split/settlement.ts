@@ -211,7 +211,7 @@ function undeliveredWorkOf({ name, status, outbox, world }: SimulatedPartition):
   const counts = {
     "waiting messages": outbox.inboxSize,
     timers: outbox.timers.size,
-    "held messages": [...outbox.held()].length,
+    "held messages": [...outbox.splits.held()].length,
     "channels with batches": [...outbox.outbound.all()].filter(
       ({ trimmed, last }) => trimmed.number < last.number,
     ).length,

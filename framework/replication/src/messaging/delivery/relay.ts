@@ -80,7 +80,7 @@ export class Relay {
     const { from, replica } = input
     const packet = decodeChannelPacket(input.bytes)
     if (packet === undefined) return false
-    if (!this.#outbox.isReachable(from)) return true
+    if (!this.#outbox.router.isReachable(from)) return true
     this.#rosters.noteEpoch(from, packet.epoch)
     if (!this.#rosters.votersOf(from).includes(replica)) return true
     if (packet._tag === "Cursor") {

@@ -450,7 +450,7 @@ export class RunUpdate {
     const { group, message } = sent
     const own = { token: this.#run.token, step: step.number }
     const isIdentified = kind === "request" && this.#around.rules.rescuesRuns
-    this.#around.outbox.post(group, {
+    this.#around.outbox.router.route(group, {
       ...(isIdentified ? withStableId(message, `${own.token}-${step.label ?? step.number}`) : message),
       kind,
       step: own,
@@ -467,7 +467,7 @@ export class RunUpdate {
     if (!("member" in spec)) return undefined
     const { definition, member, key, args } = spec
     const group = this.#around.outbox.routes.groupOf(definition)
-    const trace = this.#around.outbox.tracesCauses ? runTraceOf(this.#run, number) : this.#run.trace
+    const trace = this.#around.outbox.rules.tracesCauses ? runTraceOf(this.#run, number) : this.#run.trace
     return {
       group,
       message: { ...this.#message, type: definition.type, key, member: member.name, args, trace },
@@ -492,7 +492,7 @@ export class RunUpdate {
       member: `${member}: undo of ${compensation.description}`,
     }
     const failure = failureOf(outcome) ?? { code: "", detail: "" }
-    outbox.buryUnsent(call?.group ?? outbox.address.group, message, { token, failure })
+    outbox.router.buryUnsent(call?.group ?? outbox.address.group, message, { token, failure })
   }
 
   /** Under earlier rules, a call to a group without a link is not kept for a retry. */

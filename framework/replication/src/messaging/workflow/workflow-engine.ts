@@ -112,7 +112,7 @@ export class WorkflowEngine implements WorkflowHooks {
 
   /** Starts an entry, wakes the runs that are due, and goes on with the review of a new deployment. */
   begin(entry: WorkflowEntry): void {
-    const { runs, review, settings, isStopped } = this.#outbox
+    const { runs, review, settings, policy } = this.#outbox
     invariant(entry.seq >= this.#entry.seq, "runs advance in the order of the log")
     if (entry.semantics !== this.#entry.semantics) {
       // Replays and conditions depend on the entry's rules.
@@ -122,7 +122,7 @@ export class WorkflowEngine implements WorkflowHooks {
     this.#entry = entry
     if (runs.size === 0) return
     runs.forget(entry.nowMs, settings.limits.perEntry)
-    if (isStopped) return
+    if (policy.isStopped) return
     for (const token of runs.takeDue(entry.nowMs, settings.limits.perEntry))
       this.#update(token, (update) => {
         // A corrected condition must not time out before the review has reached its run.
@@ -144,8 +144,12 @@ export class WorkflowEngine implements WorkflowHooks {
     // With an idempotency key, or after a restore of the parent, the run may be an earlier one.
     const run = this.#outbox.runs.get(parseRunId(started.value)?.token ?? "")
     if (run === undefined)
-      this.#outbox.reply(parent, message, failureOutcome("UnknownRun", "the child run has been forgotten"))
-    else if (!(this.#outbox.rescuesRuns && run.parents.some((one) => isSameStep(one, parent))))
+      this.#outbox.router.reply(
+        parent,
+        message,
+        failureOutcome("UnknownRun", "the child run has been forgotten"),
+      )
+    else if (!(this.#outbox.rules.hasStableIds && run.parents.some((one) => isSameStep(one, parent))))
       this.#store({ ...run, parents: [...run.parents, parent] })
     return true
   }
@@ -154,7 +158,7 @@ export class WorkflowEngine implements WorkflowHooks {
   handle(delivery: Delivery): boolean {
     const { message } = delivery
     const { kind, step: address } = message
-    const isProbe = message.member === PROBE_METHOD && this.#outbox.rescuesRuns
+    const isProbe = message.member === PROBE_METHOD && this.#outbox.rules.hasProbes
     if (isProbe && kind === "request") return this.#childOf(delivery) !== undefined
     if (kind === "cancel") this.#cancelChild(delivery)
     if (kind !== "reply" || address === undefined) return kind === "cancel"
@@ -180,7 +184,8 @@ export class WorkflowEngine implements WorkflowHooks {
       return spec && "member" in spec ? routes.groupOf(spec.definition) : undefined
     }
     for (const probe of probesOf(run))
-      if ((routes.groupOf(probe) ?? namedGroupOf(probe.step?.step)) === group) this.#outbox.post(group, probe)
+      if ((routes.groupOf(probe) ?? namedGroupOf(probe.step?.step)) === group)
+        this.#outbox.router.route(group, probe)
   }
 
   /** Applies a voter's statements about the effects that it runs. */
@@ -324,7 +329,7 @@ export class WorkflowEngine implements WorkflowHooks {
 
   #start({ type, key, trace, hops }: ActionOrigin, { token, member, args, callerName }: StartAction): void {
     // A sender that was restored alone repeats its message, which then finds the run that it has started.
-    if (this.#outbox.rescuesRuns && this.#outbox.runs.get(token) !== undefined) return
+    if (this.#outbox.rules.hasStableIds && this.#outbox.runs.get(token) !== undefined) return
     const version = this.#options.definitions.get(type)?.members.get(member)?.workflow?.version ?? 1
     const run: Run = {
       token: copyString(token),
@@ -363,7 +368,7 @@ export class WorkflowEngine implements WorkflowHooks {
     if (child === undefined || parent === undefined) return
     if (child.parents.length === 1) return this.#cancel(child.token)
     this.#store({ ...child, parents: child.parents.filter((one) => !isSameStep(one, parent)) })
-    this.#outbox.reply(parent, message, failureOutcome("Cancelled", "the step was cancelled"))
+    this.#outbox.router.reply(parent, message, failureOutcome("Cancelled", "the step was cancelled"))
   }
 
   /** Returns the open run for which the step that has sent a message waits. */
@@ -435,8 +440,8 @@ export class WorkflowEngine implements WorkflowHooks {
     const isNoted = run.parents.length > 0 && outbox.rescuesRuns && !run.history.endsWith(CHILD_NOTE)
     outbox.runs.set({ ...run, history: isNoted ? run.history + CHILD_NOTE : run.history, parents: NONE })
     for (const parent of run.parents)
-      outbox.reply(parent, run, outcomeForParents(Buffer.from(run.detail, "latin1")))
-    outbox.renewExpiry(run)
+      outbox.router.reply(parent, run, outcomeForParents(Buffer.from(run.detail, "latin1")))
+    outbox.scheduler.renewExpiry(run)
   }
 
   readonly #tracerOf: RunSurroundings["tracerOf"] = (run) => {

@@ -118,7 +118,7 @@ export class Mailboxes {
     const classes = [...this.#unlocked]
     const first = this.#turn++ % classes.length
     for (const [type, unlocked] of [...classes.slice(first), ...classes.slice(0, first)]) {
-      if (this.#outbox.isHeld(type)) continue
+      if (this.#outbox.policy.isHeld(type)) continue
       this.#requestLocks(unlocked.suspect, budget.suspect)
       this.#requestLocks(unlocked.sync, budget.sync)
       this.#requestLocks(unlocked.async, budget.async)

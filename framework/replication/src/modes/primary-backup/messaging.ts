@@ -94,7 +94,7 @@ export class PrimaryMessaging {
   /** The timers of a class fire only while its handlers keep up. */
   readonly #roomForTimersOf = (type: string): number => {
     const { perEntry } = this.#outbox.settings.limits
-    return this.#mailboxes.queuedOf(type) >= perEntry || this.#outbox.isHeld(type) ? 0 : perEntry
+    return this.#mailboxes.queuedOf(type) >= perEntry || this.#outbox.policy.isHeld(type) ? 0 : perEntry
   }
 
   /** The outbox must reflect all records that the primary has inherited. */
@@ -105,7 +105,7 @@ export class PrimaryMessaging {
     this.relay = new Relay(outbox, state.options.replica)
     this.#attempts = new HandlerAttempts(outbox, state.identity, host.fateOf)
     this.#mailboxes = new Mailboxes(outbox, host.locks, state.options.definitions, this.#attempts)
-    this.#hasInheritedHeld = [...outbox.held()].length > 0
+    this.#hasInheritedHeld = [...outbox.splits.held()].length > 0
     this.#awaitCommit({ position: state.store.history.last, letters: [], handled: 0 })
   }
 
@@ -210,8 +210,8 @@ export class PrimaryMessaging {
     if (isDue || proposals.length + this.#changes.length > 0) {
       this.#hasInheritedHeld = false
       outbox.begin(wallMs)
-      for (const entry of this.#changes.splice(0)) outbox.applyOperatorEntry(entry)
-      if (firesTimers) outbox.fireTimers(this.#roomForTimersOf)
+      for (const entry of this.#changes.splice(0)) outbox.operatorChanges.apply(entry)
+      if (firesTimers) outbox.scheduler.fireDue(this.#roomForTimersOf)
       for (const entry of proposals) outbox.applyVoterEntry(entry, options.replica)
       const rows = this.#seal(0)
       if (rows.length > 0) this.#host.record(rows)

@@ -119,7 +119,7 @@ export class StateMachineMessaging {
   handle(input: MessagingInput): boolean {
     if (input._tag === "EffectEnded" || input._tag === "EffectsClosed") {
       if (input._tag === "EffectsClosed") this.#effects.close()
-      else if (this.outbox.rescuesRuns) this.#effects.handle(input)
+      else if (this.outbox.rules.detailsEffectErrors) this.#effects.handle(input)
       else this.#effects.handle({ ...input, outcome: withoutErrorMark(input.outcome), exception: undefined })
       return true
     }
@@ -144,7 +144,7 @@ export class StateMachineMessaging {
     this.#ticks.observeStep(nowMs, isOwnTick && !isReplayed)
     this.outbox.begin(nowMs)
     this.#workflows.begin(this.#entry)
-    this.outbox.fireTimers()
+    this.outbox.scheduler.fireDue()
     if (this.outbox.timers.firing > 0) this.#run(Math.min(this.outbox.inboxSize, this.#perEntry))
   }
 
@@ -170,12 +170,12 @@ export class StateMachineMessaging {
     if (entry === undefined || (voter === undefined && source !== OPERATOR_SOURCE)) return false
     const items = itemsOf(entry)
     if (items.some(({ _tag }) => _tag === "Results") && !this.outbox.supportsWorkflows) return false
-    if (isNewInRules4(entry) && !this.#hasRules4) return false
+    if (isNewInRules4(entry) && !this.outbox.rules.readsRules4Entries) return false
     const isOwn = voter === this.#options.replica
     if (isOwn) this.#bundler.observeEntry(entry, this.#nowMs)
     this.beginEntry(isReplayed, entry._tag === "Tick" && isOwn)
     let received = 0
-    if (voter === undefined) this.outbox.applyOperatorEntry(entry)
+    if (voter === undefined) this.outbox.operatorChanges.apply(entry)
     else
       for (const item of items) {
         received += this.outbox.applyVoterEntry(item, voter)
@@ -213,7 +213,7 @@ export class StateMachineMessaging {
     // Effects come first, because their claims have deadlines, and channels can fill a round.
     if (this.outbox.runs.size > 0) this.#effects.poll(host)
     this.#relay.poll(host)
-    for (const bytes of bundler.takeRound(nowMs, { hasBundles: this.#hasRules4 }))
+    for (const bytes of bundler.takeRound(nowMs, { hasBundles: this.outbox.rules.readsRules4Entries }))
       outputs.push({ _tag: "Append", bytes })
     const { dueMs } = this.outbox
     if (dueMs === undefined) return
@@ -229,11 +229,6 @@ export class StateMachineMessaging {
     if (afterMs > WAKE_MS_MAX || isCovered) return
     this.#wakeAtMs = atMs
     outputs.push({ _tag: "Wake", afterMs })
-  }
-
-  /** Whether every replica that executes the log at the cursor reads the entries of `isNewInRules4`. */
-  get #hasRules4(): boolean {
-    return this.outbox.rescuesRuns
   }
 
   get #perEntry(): number {

@@ -93,7 +93,7 @@ export class ReferenceMessaging {
     const { perEntry } = outbox.settings.limits
     outbox.begin(nowMs)
     this.#workflows.begin({ seq, nowMs, semantics: SEMANTICS_VERSION, observer: this.#observer })
-    outbox.fireTimers()
+    outbox.scheduler.fireDue()
     if (outbox.timers.firing > 0) this.#run(Math.min(outbox.inboxSize, perEntry), seq)
     execute()
     if (voter !== undefined && entry?._tag === "Results") this.#workflows.applyReports(voter, entry.reports)
