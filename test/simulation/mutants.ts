@@ -325,9 +325,9 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "rollback-skipped-by-primary",
     bug: "a primary ships the changes of a command that it reports as rolled back",
-    file: "actor/src/executor.ts",
-    find: "loaded.actor = restore()",
-    replace: "loaded.isWritten = true",
+    file: "actor/src/loaded-actor.ts",
+    find: "this.#instance = restore()",
+    replace: 'this.#enter("written")',
     seed: 1,
     seedsMax: 100,
     mode: "primary-backup",

@@ -42,7 +42,7 @@ export {
   workflowRulesOf,
 } from "./execution-rules.ts"
 export type { ActorToExecute, ExecutionRequest, ExecutionResult } from "./execution.ts"
-export { decodeActorFromRow, Executor } from "./executor.ts"
+export { Executor } from "./executor.ts"
 export {
   type Ambient,
   determinismGuard,
@@ -130,6 +130,7 @@ export {
   copyOfActor,
   encodedStateOf,
   rowContentsOf,
+  decodeActorFromRow,
 } from "./row.ts"
 export type { SendOptions } from "./send-options.ts"
 export type { Overloads } from "./signature.ts"

@@ -71,6 +71,11 @@ export class EncodedActor {
   }
 }
 
+/** Decodes a row into an actor, migrating it if necessary. Throws WrongBuild. */
+export function decodeActorFromRow(definition: ActorDefinition, row: Uint8Array): ActorDecodedFromRow {
+  return new EncodedActor(row).activate(definition, { runs: 1 })
+}
+
 /**
  * Maximum length of the text that explains why an actor is frozen, in characters. Every refused call repeats
  * this text. Without a limit it could be megabytes long, because it may quote a Map key from the actor's

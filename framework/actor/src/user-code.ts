@@ -117,6 +117,28 @@ export function mayRunCode(value: unknown): boolean {
   return typeof value === "object" ? value !== null : typeof value === "function"
 }
 
+/** The site of the method that an executor is calling. One instance serves all calls. */
+export class UnguardedMethodSite implements UserCodeSite {
+  readonly isDeterministic = false
+  kind: UserCodeKind = "command"
+  type = ""
+  key = ""
+  member = ""
+
+  of(
+    type: string,
+    member: { readonly kind: UserCodeKind; readonly name: string },
+    key: string,
+    message: object | undefined,
+  ): this {
+    this.kind = kindOfCall(member, message)
+    this.type = type
+    this.key = key
+    this.member = member.name
+    return this
+  }
+}
+
 /** Returns the kind of code that a method is for a call. A call with a message runs it as a handler. */
 export function kindOfCall(
   { kind }: { readonly kind: UserCodeKind },

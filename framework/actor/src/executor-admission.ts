@@ -1,0 +1,148 @@
+import {
+  backloggedRefusalFor,
+  ByteReader,
+  type RefusalReason,
+  stuckRefusalFor,
+  throttledRefusalFor,
+  Unsupported,
+} from "@lockstep/core"
+import { NO_ACTIONS } from "./action-context.ts"
+import type { ActorMethod } from "./actor-class.ts"
+import { isKeptOverBacklog, Refusal } from "./admission.ts"
+import type { ActorToExecute, CommandToExecute, ExecutionRequest } from "./execution.ts"
+import { CURRENT_RULES } from "./execution-rules.ts"
+import type { Job, JobActor } from "./executor-job.ts"
+import { argumentsOf, type IdempotentCall } from "./idempotency.ts"
+import { answerKeysCall, KEYS_METHOD } from "./key-listing.ts"
+import type { LoadedActor } from "./loaded-actor.ts"
+import { outlet } from "./logger.ts"
+import type { Action } from "./messaging.ts"
+import { findMethod } from "./method-lookup.ts"
+import { answerOperatorCall, STATE_METHOD } from "./operator-call.ts"
+import type { RestoreActor } from "./savepoints.ts"
+
+/** A command that passed validation. */
+export interface AdmittedCommand {
+  readonly command: CommandToExecute
+  readonly member: ActorMethod
+  readonly loaded: LoadedActor
+  readonly args: Array<unknown>
+  /** The call's idempotency key and related data. Undefined if the call has no idempotency key. */
+  readonly keyed: IdempotentCall | undefined
+  /** Restores the actor's state from before this command. Set only if the command may have to be undone. */
+  readonly restore: RestoreActor | undefined
+}
+
+/**
+ * Checks whether a command may run, and prepares the command's arguments. If the command is refused, or
+ * repeats an earlier call with the same idempotency key, writes the refusal or the cached outcome and
+ * returns undefined.
+ */
+export function admitCommand(job: Job, index: number, actor: JobActor): AdmittedCommand | undefined {
+  const { execution, outcomes } = job
+  const { options, admission } = job.parts
+  const { callers, clock } = options
+  const loaded = actor._tag === "Loaded" ? actor : undefined
+  const command = execution.commands[index] as CommandToExecute // the caller checked the index
+  const refuse = (reason: RefusalReason, detail: string): undefined => {
+    outcomes.refused(reason, detail)
+  }
+  const { message } = command
+  const isRepeated = index < job.next - 1
+  const exceeded = message === undefined && !isRepeated ? options.throttle?.(execution.client) : undefined
+  if (exceeded !== undefined) return refuse(...throttledRefusalFor(execution.client, exceeded))
+  const { type, key } = execution.actors[command.actor] as ActorToExecute // the caller checked the index
+  const { ownership } = execution
+  const mayBeForeign =
+    ownership !== undefined &&
+    message === undefined &&
+    (loaded?.row === undefined || ownership.storesForeignActors)
+  if (mayBeForeign && command.member !== KEYS_METHOD.name && ownership.isForeign({ type, key }))
+    return refuse(...ownership.refusalFor(execution.client))
+  const stuck =
+    options.gate?.admit(type, key, command.member) ??
+    (actor._tag === "Quarantined" ? actor.detail : undefined)
+  if (stuck !== undefined)
+    return message === undefined
+      ? refuse(...stuckRefusalFor(execution.client, stuck))
+      : refuse("Stuck", stuck)
+  if (loaded === undefined) return refuse("UnknownActor", `this group hosts no ${type}/${command.member}`)
+  const { definition } = loaded
+  if (command.member === KEYS_METHOD.name && message === undefined && execution.keysOf) {
+    const call = { args: new ByteReader(command.args), client: execution.client, callers, ownership }
+    const page = answerKeysCall(definition, call, execution.keysOf(definition.type))
+    if ("reason" in page) return refuse(page.reason, page.detail)
+    outcomes.returned(page)
+    return undefined
+  }
+  if (command.member === STATE_METHOD.name && message === undefined) {
+    answerOperator(job, index, loaded)
+    return undefined
+  }
+  const member = findMethod(definition, command.member, message)
+  if (member === undefined) return refuse("UnknownMethod", `this group hosts no ${type}/${command.member}`)
+  const method = { definition, member, rules: CURRENT_RULES }
+  const backlog = execution.overloads?.get(definition.type)
+  // Only the lookup of a key reads the time, and most actors have no keys.
+  const nowMs = loaded.answers === undefined ? 0 : clock()
+  const recurringTimers = backlog === undefined ? undefined : execution.recurringTimersOf?.(loaded.target)
+  const origin = { caller: execution.client, message, nowMs, backlog, recurringTimers }
+  const sent = admission.read(method, new ByteReader(command.args), origin)
+  if (sent instanceof Refusal) return refuse(sent.reason, sent.detail)
+  const keyed = Array.isArray(sent) ? undefined : sent
+  const answer = admission.decide(method, sent, loaded.instance, loaded.answers, origin)
+  if (answer instanceof Refusal) return refuse(answer.reason, answer.detail)
+  if (answer !== undefined) {
+    outcomes.repeated(answer)
+    if (keyed && !loaded.hasAnsweredInBatch(keyed)) outcomes.keep(index) // executed in an earlier batch
+    return undefined
+  }
+  const restore = savepointFor(job, loaded, member, backlog)
+  if (restore instanceof Unsupported) return refuse("StateUnsupported", restore.message)
+  return { command, member, loaded, args: argumentsOf(sent), keyed, restore }
+}
+
+function answerOperator(job: Job, index: number, loaded: LoadedActor): void {
+  const { execution, outcomes } = job
+  const { definition, target } = loaded
+  const { callers, state, observer } = job.parts.options
+  const { args } = execution.commands[index] as CommandToExecute // the caller checked the index
+  const exists = state !== undefined || loaded.row !== undefined || loaded.isWritten
+  const call = { args: new ByteReader(args), client: execution.client, callers }
+  const answer = answerOperatorCall(definition, call, () => (exists ? loaded.instance : undefined))
+  if (answer instanceof Refusal) return outcomes.refused(answer.reason, answer.detail)
+  const { result, write } = answer
+  outcomes.returned(result)
+  if (write === undefined) return
+  loaded.overwrite(write.actor)
+  job.keep(index, NO_ACTIONS)
+  outlet.report(() => observer?.written?.({ type: definition.type, key: target.key }, write))
+}
+
+/** Takes a savepoint if the call may have to be undone. */
+function savepointFor(
+  { parts: { overflowing }, savepoints }: Job,
+  loaded: LoadedActor,
+  member: ActorMethod,
+  backlog: string | undefined,
+): RestoreActor | Unsupported | undefined {
+  const { definition } = loaded
+  const mayRollBack =
+    (definition.onError === "rollback" || backlog !== undefined) && member.kind === "command"
+  if (mayRollBack || (overflowing.size > 0 && overflowing.has(member)))
+    return loaded.takeSavepoint(savepoints)
+  // An overflow must not undo an asynchronous command, which is too likely to have done I/O for a repetition.
+  return loaded.firstAsync === undefined ? undefined : savepoints.takeIfCheap(definition, loaded.instance)
+}
+
+/** Returns the refusal of a command that has run in spite of a full backlog, unless it may keep its changes. */
+export function backlogRefusalAfter(
+  execution: ExecutionRequest,
+  target: ActorToExecute,
+  actions: ReadonlyArray<Action>,
+): ReturnType<typeof backloggedRefusalFor> | undefined {
+  const backlog = execution.overloads?.get(target.type)
+  if (backlog === undefined || isKeptOverBacklog(actions, execution.recurringTimersOf?.(target)))
+    return undefined
+  return backloggedRefusalFor(execution.client, backlog)
+}

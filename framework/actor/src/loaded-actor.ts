@@ -1,0 +1,338 @@
+import { backloggedRefusalFor, encodeState, invariant, Unsupported } from "@lockstep/core"
+import { isDeleting } from "./action-context.ts"
+import type { ActorCache, CachedActor } from "./actor-cache.ts"
+import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
+import { decodeActorAddingMissingFields } from "./added-fields.ts"
+import { Refusal } from "./admission.ts"
+import type { CrdtAdapter } from "./crdt-adapter.ts"
+import { answersInTombstone, isDeletedRow, isTombstone, rowOfDeletedActor } from "./deletion.ts"
+import type { ActorToExecute, ExecutionRequest, ExecutorOptions } from "./execution.ts"
+import { IdempotencyCache, type IdempotentCall } from "./idempotency.ts"
+import type { Action } from "./messaging.ts"
+import { WrongBuild } from "./migration.ts"
+import { STATE_METHOD } from "./operator-call.ts"
+import { copyOfFields, currentFieldsOf, encodeActorRow, encodedStateOf, FrozenActor } from "./row.ts"
+import type { RestoreActor, Savepoints } from "./savepoints.ts"
+import {
+  constructActor,
+  runConstructor,
+  runUserCode,
+  type UnguardedMethodSite,
+  UserCodeFailure,
+} from "./user-code.ts"
+
+/** A query runs on a read-only view if its actor's row has at least this size. A smaller actor is encoded as fast. */
+const VIEWED_ROW_BYTES_MIN = 4096
+
+export interface ActorSurroundings {
+  readonly options: ExecutorOptions
+  readonly cache: ActorCache
+  readonly site: UnguardedMethodSite
+}
+
+/** How far a batch has used an actor. An undone call does not count. Only a reload returns to an earlier phase. */
+type Phase =
+  /** The instance is as it was loaded. Queries may have run on a view. */
+  | "unused"
+  /** Only queries have run on the instance. Its encoding must show that they have changed nothing. */
+  | "queried"
+  /** The changes of a command or an operator are kept. */
+  | "written"
+  /** The batch has taken the actor's row, and the instance may be back in the cache. */
+  | "finished"
+
+/** An actor during one batch of the `Executor`. Loads the instance, keeps or undoes each call, and encodes the result. */
+export class LoadedActor {
+  readonly _tag = "Loaded"
+  readonly target: ActorToExecute
+  readonly definition: ActorDefinition
+  /** The index after the actor's last command in the batch. */
+  end = 0
+  /**
+   * The index of the first asynchronous command that ran on the actor. Such a command may have started background work that
+   * can still mutate the actor instance, so the executor does not cache the instance.
+   */
+  firstAsync: number | undefined
+  readonly #around: ActorSurroundings
+  readonly #execution: ExecutionRequest
+  #phase: Phase = "unused"
+  #instance: object
+  #row: Uint8Array | undefined
+  #cached: CachedActor | undefined
+  /** See {@link CachedActor.fields}. */
+  #fields: object | undefined
+  /** True from a deletion until the next command whose changes are kept. The instance is then a new one. */
+  #isDeleted = false
+  #answers: IdempotencyCache | undefined
+  /** The idempotency keys whose outcomes were added to this actor's cache during the current batch. */
+  #answered: Set<string> | undefined
+  /** The last command that has run on the actor, or else the first query. */
+  #lastMember: ActorMethod | undefined
+
+  constructor(
+    around: ActorSurroundings,
+    execution: ExecutionRequest,
+    target: ActorToExecute,
+    definition: ActorDefinition,
+  ) {
+    this.#around = around
+    this.#execution = execution
+    this.target = target
+    this.definition = definition
+    this.#instance = this.#load()
+  }
+
+  /** A `FrozenActor`, which refuses every call, if the actor cannot be loaded. */
+  get instance(): object {
+    return this.#instance
+  }
+
+  /** The state before the batch. Undefined for a new or deleted actor, and with CRDTs. */
+  get row(): Uint8Array | undefined {
+    return this.#row
+  }
+
+  get answers(): IdempotencyCache | undefined {
+    return this.#answers
+  }
+
+  /** Whether the batch has produced state to store. Queries and refused calls do not, so they never create an actor. */
+  get isWritten(): boolean {
+    return this.#phase === "written" || this.#answered !== undefined
+  }
+
+  get isFinished(): boolean {
+    return this.#phase === "finished"
+  }
+
+  hasAnsweredInBatch({ key }: IdempotentCall): boolean {
+    return this.#answered?.has(key) === true
+  }
+
+  /**
+   * Returns the state for a read-only view, if a view would save encoding the actor, which otherwise shows that a query
+   * has changed nothing. The instance cannot serve: a timer or a listener may have made a write that no backup has.
+   */
+  fieldsToView(): object | undefined {
+    const row = this.#row
+    if (this.#phase !== "unused" || row === undefined || row.length < VIEWED_ROW_BYTES_MIN) return undefined
+    return (this.#fields ??= currentFieldsOf(this.definition, row))
+  }
+
+  keepQuery(member: ActorMethod, ranOn: "instance" | "view"): void {
+    this.#lastMember ??= member
+    if (ranOn === "instance" && this.#phase === "unused") this.#enter("queried")
+  }
+
+  /** Records that a command's changes are kept. If it has deleted its actor, a new instance takes the place. */
+  keepCommand(member: ActorMethod, actions: ReadonlyArray<Action>): void {
+    this.#enter("written")
+    this.#lastMember = member
+    this.#isDeleted = false
+    if (!isDeleting(actions)) return
+    const { state } = this.#around.options
+    if (state === undefined) {
+      this.#instance = construct(this.definition)
+      this.#isDeleted = true
+      return
+    }
+    const { outdated = [], writer } = this.#execution
+    const remains = state.delete?.(this.#instance, outdated)
+    if (remains !== undefined) this.#instance = activateCrdtActor(state, this.definition, remains, writer)
+  }
+
+  /** Stores an outcome under its idempotency key, even if the call has been undone. */
+  keepAnswer(keyed: IdempotentCall, outcome: Uint8Array): void {
+    ;(this.#answers ??= new IdempotencyCache()).add(keyed, outcome, this.#around.options.clock())
+    ;(this.#answered ??= new Set()).add(keyed.key)
+  }
+
+  /** Installs the state that an operator has written. */
+  overwrite(instance: object): void {
+    this.#instance = instance
+    this.keepCommand(STATE_METHOD, [])
+  }
+
+  takeSavepoint(savepoints: Savepoints): RestoreActor | Unsupported {
+    return savepoints.take(this.definition, this.#instance, this.#phase === "unused" ? this.#row : undefined)
+  }
+
+  undo(restore: RestoreActor): void {
+    this.#instance = restore()
+  }
+
+  /** Undoes all calls of the batch, and forgets their idempotency keys. */
+  reload(): void {
+    this.#enter("unused")
+    this.#isDeleted = false
+    this.#answers = this.#answered = undefined
+    this.#instance = this.#load()
+  }
+
+  /** Returns the actor's new row, undefined if there is nothing to store, or the reason to discard its changes. */
+  finish(): Uint8Array | Refusal | undefined {
+    const row = this.#isDeleted ? this.#finishDeleted() : this.#finishLive()
+    this.#enter("finished")
+    return row
+  }
+
+  #enter(next: Phase): void {
+    invariant(this.#phase !== "finished", "an actor does not change once the batch has taken its row")
+    this.#phase = next
+  }
+
+  /** Returns an instance with the state in the request. Reuses the cached instance if it has that state. */
+  #load(): object {
+    const { definition, target } = this
+    const { state } = this.#around.options
+    if (state !== undefined)
+      return activateCrdtActor(state, definition, target.decoded ?? target.row, this.#execution.writer)
+    const row = (this.#row = target.row)
+    const cached = (this.#cached = this.#around.cache.get(target.id))
+    const left = cached?.row
+    // Invalidate the cache entry until this execution ends.
+    if (cached !== undefined) cached.row = undefined
+    if (row === undefined) return construct(definition)
+    if (cached !== undefined && left !== undefined && isSame(left, row)) {
+      this.#answers = cached.answers
+      this.#fields = cached.fields
+      return cached.instance
+    }
+    if (isTombstone(row)) {
+      this.#answers = answersInTombstone(row)
+      this.#row = undefined
+      this.#isDeleted = true
+      return construct(definition)
+    }
+    try {
+      const decoded = decodeActorAddingMissingFields(definition, row)
+      this.#answers = decoded.answers
+      this.#row = decoded.row
+      return decoded.actor
+    } catch (error) {
+      return frozenBy(error)
+    }
+  }
+
+  #finishDeleted(): Uint8Array | Refusal | undefined {
+    const { kind, client, outdated = [] } = this.#execution
+    if (kind !== "command" || !this.isWritten) return undefined
+    const next = rowOfDeletedActor(this.#answers, this.#around.options.clock())
+    if (isDeletedRow(next) && this.target.row === undefined) return undefined
+    if (outdated.length === 0) return next
+    const detail = `an actor can be deleted only once every replica runs a version of Lockstep that supports deletion, so the changes to this actor were rolled back. Upgrade ${outdated.join(", ")}`
+    return new Refusal(...backloggedRefusalFor(client, detail))
+  }
+
+  #finishLive(): Uint8Array | Refusal | undefined {
+    if (this.#instance instanceof FrozenActor) return undefined
+    const { state } = this.#around.options
+    const { row, isWritten } = this
+    const hasRun = this.#phase !== "unused"
+    const next = row !== undefined && !hasRun && !isWritten ? row : this.#encode()
+    if (next instanceof Unsupported)
+      return new Refusal(
+        "StateUnsupported",
+        `the actor's state cannot be stored, so all commands that this request batch ran on the actor were rolled back: ${next.message}`,
+      )
+    if (next === undefined) return undefined
+    const isChanged = state !== undefined || row === undefined || !isSame(row, next)
+    const existed = state !== undefined || (row !== undefined && isOfVersion(row, next))
+    const isCommand = this.#execution.kind === "command" && isWritten
+    if (!isCommand && hasRun && isChanged && (existed || this.#differsFromCopy()))
+      return new Refusal(
+        "QueryChangedState",
+        "a query changed the actor's state, and the change was rolled back. Use @Command() for a method that changes state",
+      )
+    if (state === undefined && this.firstAsync === undefined)
+      this.#cache(isChanged ? next : row, isChanged ? this.#renewedFields() : this.#fields)
+    return isChanged && isCommand ? next : undefined
+  }
+
+  #encode(): Uint8Array | Unsupported | undefined {
+    const { definition, target, instance: actor, answers } = this
+    const { state } = this.#around.options
+    const encode = (): Uint8Array | Unsupported | undefined =>
+      state === undefined ? encodeActorRow(definition.version, { actor, answers }) : state.changesOf(actor)
+    if (this.#lastMember === undefined) return encode()
+    // A call can leave a value whose encoding never ends, so the watchdog holds it responsible.
+    const next = runUserCode(
+      this.#around.site.of(target.type, this.#lastMember, target.key, undefined),
+      encode,
+    )
+    if (UserCodeFailure.is(next)) throw next.error
+    return next
+  }
+
+  /** Whether the instance differs from the copy that queries view. A row of an older version cannot show that. */
+  #differsFromCopy(): boolean {
+    if (this.#fields === undefined) return false
+    const state = encodedStateOf(this.#instance)
+    return state instanceof Unsupported || !isSame(state, encodeState(this.#fields))
+  }
+
+  /** Copies a changed actor that queries have viewed, so that the next query need not decode it. */
+  #renewedFields(): object | undefined {
+    if (this.#fields === undefined || this.#lastMember === undefined) return undefined
+    const site = this.#around.site.of(this.target.type, this.#lastMember, this.target.key, undefined)
+    const copy = runUserCode(site, copyOfFields, this.#instance) // may meet a proxy
+    return UserCodeFailure.is(copy) ? undefined : copy
+  }
+
+  #cache(row: Uint8Array | undefined, fields: object | undefined): void {
+    const { instance, answers } = this
+    const left = this.#cached ?? { row, instance, answers, fields }
+    left.row = row
+    left.instance = instance
+    left.answers = answers
+    left.fields = fields
+    this.#around.cache.set(this.target.id, left)
+  }
+}
+
+/** Returns a new actor, or a `FrozenActor` if its constructor throws. */
+function construct(definition: ActorDefinition): object {
+  try {
+    return constructActor(definition)
+  } catch (error) {
+    return frozenBy(error)
+  }
+}
+
+function frozenBy(error: unknown): FrozenActor {
+  const reason =
+    error instanceof WrongBuild
+      ? error.message
+      : `the actor cannot be constructed or loaded: ${String(error)}`
+  return new FrozenActor(reason, { error })
+}
+
+/** Activates an actor through the CRDT adapter. Returns a `FrozenActor` if that fails. */
+function activateCrdtActor(
+  state: CrdtAdapter,
+  definition: ActorDefinition,
+  row: Uint8Array | object | undefined,
+  writer: string | undefined,
+): object {
+  try {
+    return runConstructor(definition.type, () => state.activate(definition, row, writer))
+  } catch (error) {
+    return new FrozenActor(
+      error instanceof WrongBuild ? error.message : `the actor cannot be loaded: ${String(error)}`,
+      { error },
+    )
+  }
+}
+
+function isSame(a: Uint8Array, b: Uint8Array): boolean {
+  return a === b || Buffer.compare(a, b) === 0
+}
+
+/**
+ * Whether two encoded actor states have the same class version. The version is the first byte of each state.
+ * Different versions mean that a migration has run, so comparing the two states cannot show whether a call
+ * changed the actor.
+ */
+function isOfVersion(row: Uint8Array, next: Uint8Array): boolean {
+  return row[0] === next[0]
+}
