@@ -1,4 +1,4 @@
-import { ActorError, decode } from "@lockstep/core"
+import { ActorError, decode, invariant } from "@lockstep/core"
 import type { ActorDefinition, ActorMethod, WorkflowMethod } from "../actor-class.ts"
 import { Admission } from "../admission.ts"
 import { decodeResult } from "../arguments.ts"
@@ -217,11 +217,13 @@ export class WorkflowExecution implements ContextHost {
   }
 
   start(nowMs: number): ReadonlyArray<ExecutionOutput> {
+    invariant(this.argumentsProblem === undefined, "a run starts only with arguments that fit its schemas")
     return this.#run(nowMs, () => this.#root.follow((result) => this.#bodyEnded(result)))
   }
 
   /** Ends an open step with its encoded outcome. */
   end(number: number, outcome: Uint8Array, nowMs: number): ReadonlyArray<ExecutionOutput> {
+    invariant(this.#root.hasStarted, "a step ends only after its run has started")
     const step = this.open.get(number)
     if (step !== undefined) this.#close(step)
     this.#historyBytes += outcome.length
@@ -243,6 +245,7 @@ export class WorkflowExecution implements ContextHost {
   }
 
   cancel(nowMs: number): ReadonlyArray<ExecutionOutput> {
+    invariant(this.#root.hasStarted, "a run is cancelled only after it has started")
     if (this.#isCancelRequested) this.#historyBytes += STEP_OVERHEAD_BYTES * (1 + this.open.size)
     this.#isCancelRequested = true
     return this.#run(nowMs, () => this.#root.cancel())
@@ -259,6 +262,7 @@ export class WorkflowExecution implements ContextHost {
     reads?: ReadSet,
   ): Uint8Array | undefined {
     if (spec.kind !== "until") return undefined
+    invariant(this.open.has(number), "only the condition of an open step is evaluated")
     const source = this.#entryRules.refusesWritingConditions
       ? conditionSourceOf(spec.condition, this.#definition.actorClass.prototype)
       : UNKNOWN_SOURCE
@@ -463,6 +467,10 @@ export class WorkflowExecution implements ContextHost {
 
   #close({ number, spec }: RecordedStep): void {
     if (this.open.delete(number) && spec.kind === "until") this.conditionCount--
+    invariant(
+      this.conditionCount >= 0 && this.conditionCount <= this.open.size,
+      "every counted condition is an open step",
+    )
   }
 
   /** Fails the run for a step that the code has dropped. The generators in `next` may still begin it when they start. */

@@ -1,4 +1,4 @@
-import type { ReplicaId } from "@lockstep/core"
+import { invariant, type ReplicaId } from "@lockstep/core"
 import { acknowledgedPosition, type BackupProgressTracker, durablePositionOf } from "./followers.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { InSyncTracker } from "./in-sync-tracker.ts"
@@ -48,6 +48,7 @@ export class Lease {
   readonly #state: ReplicaState
   readonly #followers: BackupProgressTracker
   readonly #inSync: InSyncTracker
+  readonly #term: number
   #proposals: Array<Proposal> = []
   #number = 0
   #renewedAtMs = Number.NEGATIVE_INFINITY
@@ -86,6 +87,7 @@ export class Lease {
   constructor(state: ReplicaState, followers: BackupProgressTracker) {
     this.#state = state
     this.#followers = followers
+    this.#term = state.terms.current.term
     this.#inSync = new InSyncTracker(state, followers, () => this.#proposals)
     this.#lastAtRenewal = state.store.history.last
     this.#sinceMs = state.nowMs
@@ -194,7 +196,8 @@ export class Lease {
    * proves that the renewal was appended.
    */
   renewed(): void {
-    const { number } = this.#state.terms.current
+    const { term, number } = this.#state.terms.current
+    invariant(term === this.#term, "only a renewal of its own term extends a lease")
     const shown = this.#proposals.find((proposal) => proposal.number === number)
     if (shown !== undefined) this.#holdFrom(shown.sentAtMs)
     this.#proposals = this.#proposals.filter((proposal) => proposal.number > number)
@@ -356,6 +359,11 @@ export class Lease {
 
   #renew(successor?: ReplicaId): void {
     const { store, identity, terms, rules, nowMs, emit } = this.#state
+    invariant(terms.current.term === this.#term, "a primary renews its lease only in its own term")
+    invariant(
+      successor !== undefined || this.#successor?.named !== true,
+      "no renewal follows one that names a successor, until the hand-over expires",
+    )
     const { last } = store.history
     const inSync = this.#inSync.next()
     const acknowledgements = terms.acknowledgementsFor(inSync.length)

@@ -1,6 +1,7 @@
 import {
   type ByteReader,
   type ByteWriter,
+  invariant,
   rosterRejectionReason,
   type ReplicaId,
   type Roster,
@@ -224,6 +225,7 @@ export class TermTracker {
    */
   startAt(renewal: LeaseRenewal, timeNs: bigint): void {
     const { primary, term, number } = renewal
+    invariant(term >= this.#current.term, "a reader never returns to an earlier term")
     this.#current = {
       ...this.#current,
       primary,
@@ -331,12 +333,14 @@ export class TermTracker {
     const winner = this.#winner(timeNs)
     if (winner === undefined) return false
     const { lastTerm, position } = winner
-    const { primary, horizon, inSync } = this.#current
+    const { term, primary, horizon, inSync, committed, leaseEndNs } = this.#current
+    invariant(term === 0 || timeNs >= leaseEndNs, "no election ends during a primary's lease")
     const heirs = inSync
       .flatMap(({ replica }) => this.#candidacies.get(replica) ?? [])
       .filter((other) => other.lastTerm === lastTerm && other.position === position)
       .map((other) => other.candidate)
     const isLossy = this.#rules.replication === "asynchronous"
+    invariant(isLossy || position >= committed, "only an asynchronous election loses committed records")
     const lossWindow = isLossy ? Math.max(0, horizon - position) : 0
     this.#startTerm(winner.candidate, { heirs, position, timeNs, lossWindow })
     this.#failedPrimary = primary
@@ -383,6 +387,10 @@ export class TermTracker {
   ): void {
     const current = this.#current
     const { heirs, position, timeNs, lossWindow } = found
+    invariant(
+      current.inSync.some(({ replica }) => replica === primary.replica),
+      "a new primary comes from the in-sync set",
+    )
     // Replicas that did not stand may also hold acknowledged writes, and another disk may fail now. They stay
     // in the in-sync set until the new primary drops them. Dead incarnations stay too, so that the next
     // election needs as many candidates as this one.

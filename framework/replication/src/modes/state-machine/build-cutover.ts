@@ -5,6 +5,7 @@ import {
   type ClientId,
   type Digest,
   describeBuildDifferences,
+  invariant,
   type ReplicaId,
   type Roster,
   type Schema,
@@ -173,6 +174,7 @@ export class BuildCutover {
    * build could never load that checkpoint.
    */
   restore({ builds, roster, seq, timeNs }: CheckpointHeader): void {
+    invariant(this.#startSeq === 0 && !this.isStated, "the builds are restored only at the start")
     this.#startSeq = seq
     // The voters that agree on the first build need not be the group's founders.
     if (builds === undefined) return this.#stated.reconfigured(roster, seq, timeNs)
@@ -198,6 +200,7 @@ export class BuildCutover {
     // A caller learns its session only from a quorum. An earlier session may be from the log of a backup.
     if (envelope?._tag === "Batch" && envelope.session > this.#startSeq) this.#isServedWithoutBuild = true
     if (this.#takesOverAt !== undefined) {
+      invariant(!this.#isFollowing, "a replica that takes over executes every entry up to the switch")
       if (entry.seq < this.#takesOverAt) return change
       this.#takesOverAt = undefined
       this.#isFollowing = !this.#isOwnBuildActive
@@ -215,6 +218,7 @@ export class BuildCutover {
 
   /** Handles a checkpoint at the last entry read. */
   checkpointed(): void {
+    invariant(!this.#isFollowing, "only a replica that executes the log takes checkpoints")
     this.#hasEarlyCheckpoint ||= !this.isStated
     if (this.#stated.withdrawConfirmations()) this.#lastAnnounced = ""
   }
@@ -268,6 +272,7 @@ export class BuildCutover {
    */
   *released(): Generator<HeldResult> {
     for (let next = this.#held[0]; next !== undefined; next = this.#held[0]) {
+      invariant(!this.#isFollowing, "a replica that has stopped executing withholds no results")
       if (!this.mayReply(next.client, next.answer)) return
       this.#held.shift()
       yield next

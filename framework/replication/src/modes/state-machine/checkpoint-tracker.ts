@@ -9,6 +9,7 @@ import {
   type Roster,
   type SessionTable,
   CORE_ENTRIES,
+  invariant,
   replicaSource,
 } from "@lockstep/core"
 import {
@@ -215,6 +216,7 @@ export class CheckpointTracker {
 
   /** Restores the state from a checkpoint. Throws Malformed if it is damaged. */
   restore(checkpoint: Checkpoint): CheckpointHeader {
+    invariant(this.#lastSeq === 0, "a checkpoint is restored only at the start")
     const { header, state } = this.#state.restore(checkpoint, this.#checkpointer)
     const { seq, chain, roster, since, builds } = header
     this.#lastSeq = seq
@@ -355,10 +357,15 @@ export class CheckpointTracker {
    */
   #mark(isReplayed: boolean, rows: number, isAwaited = false): ReadonlyArray<CheckpointChanges> {
     const position = this.#state.header
+    invariant(position.seq >= this.#lastSeq, "checkpoints begin in the order of the log")
     this.#markedAt = this.#lastSeq = position.seq
     this.#requestTicks = 0
     this.#batches = this.#commands = this.#bytes = this.#bytesSinceSerialized = this.#attestations = 0
     const before = this.#takeRows(Number.POSITIVE_INFINITY)
+    invariant(
+      this.#partial === undefined || this.#changes === undefined,
+      "a checkpoint is complete before the next one begins",
+    )
     this.#actors.removeExpiredTombstones(Number(position.timeNs / 1_000_000n))
     this.#changes?.mark(position.seq)
     this.#checkpointer.gather({
@@ -515,6 +522,7 @@ export class CheckpointTracker {
     const { durable } = this.#stability
     const compared = this.compare()
     if (compared.diverged !== undefined || durable === undefined || durable.seq <= before) return compared
+    invariant(durable.seq <= this.stable, "the log is truncated only up to a stable checkpoint")
     for (const seq of this.#taken.keys()) if (seq < durable.seq) this.#taken.delete(seq)
     return { ...compared, truncatable: durable.seq }
   }

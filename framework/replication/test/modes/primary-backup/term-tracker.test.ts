@@ -1,4 +1,12 @@
-import { ByteReader, ByteWriter, Epoch, initialRoster, OPERATOR_SOURCE, ReplicaId } from "@lockstep/core"
+import {
+  ByteReader,
+  ByteWriter,
+  Epoch,
+  initialRoster,
+  InvariantViolated,
+  OPERATOR_SOURCE,
+  ReplicaId,
+} from "@lockstep/core"
 import {
   primaryBackup,
   type PrimaryBackupOptions,
@@ -53,7 +61,7 @@ function group(options: PrimaryBackupOptions) {
     const roster = { epoch: Epoch(2), voters: staying.map(({ replica }) => replica), standbys: [] }
     expect(terms.reconfigure(roster, OPERATOR_SOURCE, atMs(5000))).toBe("membership")
   }
-  return { terms, primary, backups, candidacy, leave }
+  return { terms, primary, backups, candidacy, leave, renewal }
 }
 
 describe("an unclean election", () => {
@@ -118,6 +126,12 @@ it("a tracker restored from a checkpoint decides the same, even if its own lease
     expect(restored.candidacy(offer, atMs(ms))).toBe(terms.candidacy(offer, atMs(ms)))
   }
   expect(restored.current).toEqual(terms.current)
+})
+
+it("a tracker crashes rather than start again in an earlier term", () => {
+  const { terms, backups, candidacy, renewal } = group({ replication: "synchronous" })
+  expect(terms.candidacy(candidacy(backups[0], 6), atMs(5000))).toBe("elected")
+  expect(() => terms.startAt(renewal, atMs(5001))).toThrow(InvariantViolated)
 })
 
 describe("the log truncation point", () => {

@@ -1,6 +1,7 @@
 import { ActorTable, Command, defineActors, Replicated } from "@lockstep/actor"
 import {
   CORE_ENTRIES,
+  digest,
   Epoch,
   InvariantViolated,
   OPERATOR_SOURCE,
@@ -9,6 +10,8 @@ import {
 } from "@lockstep/core"
 import { encodeCompactionRequest, LogCursor, stateMachine } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
+import { BuildCutover } from "../../../src/modes/state-machine/build-cutover.ts"
+import { CheckpointTracker } from "../../../src/modes/state-machine/checkpoint-tracker.ts"
 import { PartitionState } from "../../../src/modes/state-machine/partition-state.ts"
 import { Tallies } from "./tallies.ts"
 
@@ -35,7 +38,11 @@ function shadowOf(group: Tallies) {
   } as const
   const cursor = new LogCursor(options)
   const setup = { actors: new ActorTable(options), cursor, votes: 2, keepsCopies: true }
-  return { cursor, state: new PartitionState(options, { ...setup, shadow: { semantics: undefined } }) }
+  return {
+    options,
+    cursor,
+    state: new PartitionState(options, { ...setup, shadow: { semantics: undefined } }),
+  }
 }
 
 describe("a partition's state", () => {
@@ -78,5 +85,62 @@ describe("a partition's state", () => {
     expect(() => state.apply(first, true, [])).toThrow(InvariantViolated)
     for (const entry of [second, third]) cursor.follow(entry)
     expect(() => state.apply(third, true, [])).toThrow(InvariantViolated)
+  })
+})
+
+describe("a checkpoint tracker crashes rather than", () => {
+  function checkpointedAt(seq: number) {
+    const { options, cursor, state } = shadowOf(new Tallies(mode, Tally))
+    const policy = { votes: 2, holders: 2, coding: undefined }
+    const tracker = new CheckpointTracker({ ...options, checkpointEveryBatches: 10 }, policy, state)
+    cursor.restore({ ...cursor.position, seq })
+    const [taken] = tracker.takeNow(false)
+    if (taken === undefined) throw new Error("no checkpoint was taken")
+    return { tracker, cursor, taken }
+  }
+
+  it("take a checkpoint before its last one", () => {
+    const { tracker, cursor } = checkpointedAt(5)
+    expect(tracker.takeNow(false)).toHaveLength(1)
+    cursor.restore({ ...cursor.position, seq: 4 })
+    expect(() => tracker.takeNow(false)).toThrow(InvariantViolated)
+  })
+
+  it("restore a checkpoint over its own", () => {
+    const { tracker, taken } = checkpointedAt(5)
+    expect(() => tracker.restore({ header: taken.header, rows: [] })).toThrow(InvariantViolated)
+  })
+})
+
+function buildOf(name: string) {
+  return { digest: digest(name), code: digest(name), classes: new Map(), parts: new Map() }
+}
+
+describe("a cutover crashes rather than", () => {
+  /** The replica runs the build "own", and has read that all voters run `active`. */
+  function cutoverTo(active: string) {
+    const { options, state } = shadowOf(new Tallies(mode, Tally))
+    const { roster } = options
+    const cutover = new BuildCutover(
+      { ...options, build: buildOf("own"), semantics: 3 },
+      { votes: 2, roster, keepsCopies: true },
+    )
+    const announcement = { build: buildOf(active), isLeaving: false, isConfirmed: true }
+    for (const [seen, replica] of roster.voters.entries())
+      cutover.read(
+        { seq: seen + 1, timeNs: 1n },
+        { _tag: "BuildAnnouncement", replica, seen, ...announcement },
+      )
+    return { cutover, header: { ...state.header, root: digest("") } }
+  }
+
+  it("restore a checkpoint over the build that the log has named", () => {
+    const { cutover, header } = cutoverTo("own")
+    expect(() => cutover.restore(header)).toThrow(InvariantViolated)
+  })
+
+  it("accept a checkpoint of entries that the replica has not executed", () => {
+    cutoverTo("own").cutover.checkpointed()
+    expect(() => cutoverTo("other").cutover.checkpointed()).toThrow(InvariantViolated)
   })
 })
