@@ -47,24 +47,6 @@ export function executionRulesOf(
   return semantics <= 3 ? RULES_3 : CURRENT_RULES
 }
 
-/**
- * Whether an outbox limits the memory of each class's messages and runs, and merges repeated dead letters. If not,
- * it limits only the encoded size of messages, and a full backlog stops the whole partition.
- */
-export function backlogDrainsUnder(semantics: number): boolean {
-  return semantics >= 4
-}
-
-/** Whether the pause of a timer that renews itself counts from its due time, and not from its late execution. */
-export function timersCatchUpUnder(semantics: number): boolean {
-  return semantics >= 4
-}
-
-/** Whether stored trace contexts have tracestate and baggage, and name their direct cause instead of the first call. */
-export function tracesCausesUnder(semantics: number): boolean {
-  return semantics >= 4
-}
-
 /** Whether a voter that is short of memory may ask for the next checkpoint. */
 export function checkpointsEarlyUnder(semantics: number): boolean {
   return semantics >= 4

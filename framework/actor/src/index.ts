@@ -31,9 +31,6 @@ export { DELETED_ROW, isDeletedRow, isTombstone, TombstoneIndex } from "./deleti
 export { type Dependency, dependency, type InjectionToken, provide, type Provider } from "./dependency.ts"
 export { type Duration, millisecondsOf } from "./duration.ts"
 export {
-  backlogDrainsUnder,
-  timersCatchUpUnder,
-  tracesCausesUnder,
   checkpointsEarlyUnder,
   CURRENT_RULES,
   splitsUnder,
