@@ -10,7 +10,6 @@ import type { Plugin } from "vitest/config"
 const LIBRARIES = ["core", "actor", "nats", "replication", "runtime", "operator", "testing"]
 
 const root = join(import.meta.dirname, "../..")
-const folder = join(root, ".cache/libraries")
 
 /** The paths of the bundle's files, which Node must load itself. */
 export const BUNDLED = /\/\.cache\/libraries\//
@@ -21,25 +20,29 @@ const sources = new Set(
 let written: Promise<void> | undefined
 
 /** Resolves each source file of a library to its entry point in the bundle. Watch mode keeps the sources. */
-export function bundledLibraries(): Plugin {
+export function bundledLibraries(folder = join(root, ".cache/libraries")): Plugin {
   let isWatching = false
   return {
     name: "bundled-libraries",
     enforce: "pre",
-    configureVitest: ({ vitest }) => void (isWatching = vitest.config.watch),
+    // Vitest caches modules with their resolved imports, so a run may never call `resolveId`.
+    async configureVitest({ vitest, defineCacheKeyGenerator }) {
+      isWatching = vitest.config.watch
+      defineCacheKeyGenerator(() => (isWatching ? "sources" : "bundle"))
+      if (!isWatching) await (written ??= writeBundle(folder))
+    },
     async resolveId(specifier, importer, options) {
       const resolved = await this.resolve(specifier, importer, options)
       if (resolved === null || isWatching) return resolved
       const source = withSlashes(relative(root, resolved.id))
       if (!sources.has(source)) return resolved
-      await (written ??= writeBundle())
       return withSlashes(join(folder, `${entryOf(source)}.js`))
     },
   }
 }
 
 /** Writes one chunk for each library, and for each source file an entry point that re-exports from its chunk. */
-async function writeBundle(): Promise<void> {
+async function writeBundle(folder: string): Promise<void> {
   await using bundle = await rolldown({
     cwd: root,
     input: Object.fromEntries([...sources].toSorted().map((source) => [entryOf(source), `./${source}`])),
