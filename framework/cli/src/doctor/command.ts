@@ -1,8 +1,6 @@
 import { Failure } from "@lockstep/operator/text"
 import { Command, Flag } from "effect/cli"
 import { toCommandHandler, manifestFlag, print } from "../subcommand.ts"
-import { printableJson } from "../terminal.ts"
-import { formatDoctorCheckResult } from "./finding.ts"
 
 export const doctorCommand = Command.make(
   "doctor",
@@ -19,6 +17,8 @@ export const doctorCommand = Command.make(
   },
   toCommandHandler(async ({ manifest, out, json }) => {
     const { readManifest } = await import("../manifest/read.ts")
+    const { printableJson } = await import("../terminal.ts")
+    const { formatDoctorCheckResult } = await import("./finding.ts")
     const { runDoctorChecks } = await import("./run-checks.ts")
     const checks = await runDoctorChecks(readManifest(manifest), out)
     print(json ? printableJson(checks) : checks.map(formatDoctorCheckResult).join("\n"))
