@@ -9,9 +9,18 @@ import { type ModuleDependencies, dependenciesOfFiles } from "./module-graph.ts"
  * not loaded from a file.
  */
 export function dependenciesOfClasses(classes: ReadonlyArray<object>): ModuleDependencies {
+  const bundle: ImportedBundle | undefined = Reflect.get(globalThis, Symbol.for("lockstep/bundle"))
+  for (const one of classes)
+    if (Array.isArray(bundle?.actors) && bundle.actors.includes(one)) locations.set(one, bundle.path)
   const unknown = classes.filter((one) => !locations.has(one))
   if (unknown.length > 0) locate(unknown)
   return dependenciesOfFiles(classes.flatMap((one) => locations.get(one) ?? []).filter(isFile))
+}
+
+/** The release's actors module that services/replica/src/release.ts imported last, and its export `actors`. */
+interface ImportedBundle {
+  readonly path: string
+  readonly actors: unknown
 }
 
 /** The path or URL of each class's script. Cached, because the inspector lists all scripts of the process. */

@@ -68,3 +68,31 @@ describe("a replica's build", () => {
     expect(first.classes).toEqual({ "bank/Account": { version: 1, fields: ["cents"] } })
   })
 })
+
+describe("the build of a release", () => {
+  it.each([
+    ["its bundle", "class Account {}"],
+    ["a copied package", 'import { Account } from "./node_modules/bank/index.mjs"'],
+  ])("is the same without the debugger, for a class in %s", (_, declaration) => {
+    const cwd = mkdtempSync(join(folder, "release-"))
+    mkdirSync(join(cwd, "node_modules/bank"), { recursive: true })
+    writeFileSync(join(cwd, "node_modules/bank/index.mjs"), "export class Account {}")
+    writeFileSync(
+      join(cwd, "actors.js"),
+      `// Bundled by \`lockstep build\`.\n${declaration}\nexport const actors = [Account]`,
+    )
+    const dependenciesAfter = (load: string): string => {
+      const program = `
+        import { Session } from "node:inspector"
+        import { importActorsModule } from "${root}services/replica/src/release.ts"
+        import { dependenciesOfClasses } from "${root}framework/runtime/dist/build/modules.js"
+        const { connect } = Session.prototype
+        Session.prototype.connect = function () { console.log("debugger"); connect.call(this) }
+        console.log(dependenciesOfClasses((await ${load}("./actors.js")).actors))`
+      return spawnSync(process.execPath, ["--input-type=module", "-e", program], { cwd }).stdout.toString()
+    }
+    const known = dependenciesAfter("importActorsModule")
+    expect(known).toContain("actors.js")
+    expect(dependenciesAfter("import")).toBe(`debugger\n${known}`)
+  })
+})
