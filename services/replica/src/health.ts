@@ -1,8 +1,10 @@
-import { createServer } from "node:http"
 import { type AddressInfo, isIPv6 } from "node:net"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import type { Host } from "lockstep"
+
+// An import would evaluate every export, and so load the whole of `fetch` at each start.
+const { createServer } = process.getBuiltinModule("node:http")
 
 /** What the health endpoints read. */
 export interface HealthSource extends Pick<Host, "live" | "caughtUp" | "logs"> {

@@ -3,5 +3,13 @@ export const SERVER_VERSION_MIN = "2.15.1"
 
 /** @param {string} version */
 export function isSupportedServerVersion(version) {
-  return version.localeCompare(SERVER_VERSION_MIN, "en", { numeric: true }) >= 0
+  return sortKeyOf(version) >= sortKeyOf(SERVER_VERSION_MIN)
+}
+
+/**
+ * Pads the numbers. A numeric `localeCompare` would load ICU's collators, which slows every start.
+ * @param {string} version
+ */
+function sortKeyOf(version) {
+  return version.replaceAll(/\d+/g, (digits) => digits.padStart(9, "0"))
 }
