@@ -57,7 +57,7 @@ function compile(): void {
 }
 
 function writeModules(): Promise<ReadonlyArray<OutputChunk>> {
-  const programs = { main: "services/replica/src/main.ts", cli: "framework/cli/src/main.ts" }
+  const programs = { main: "services/replica/src/launcher.ts", cli: "framework/cli/src/launcher.ts" }
   return bundle(
     { ...inputOf(entryPoints()), ...programs },
     { dir: dist, format: "esm", chunkFileNames: "chunks/[name].js", sourcemap: true },

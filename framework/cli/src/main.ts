@@ -21,7 +21,7 @@ const lockstep = Command.make("lockstep").pipe(
  * stderr.
  */
 async function run(args: ReadonlyArray<string>): Promise<number> {
-  const { version } = createRequire(import.meta.url)("../package.json") as { version: string } // our package.json
+  const { version } = createRequire(import.meta.url)("lockstep/package.json") as { version: string } // our package.json
   const output: Array<string> = []
   const log = (text: unknown = ""): void => void output.push(String(text))
   const builtIns = [GlobalFlag.Help, GlobalFlag.Version, GlobalFlag.Completions]

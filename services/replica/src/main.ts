@@ -1,5 +1,6 @@
 #!/usr/bin/env node
 import { existsSync } from "node:fs"
+import { flushCompileCache } from "node:module"
 import { join, resolve } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { inspect } from "node:util"
@@ -74,6 +75,7 @@ const runReplica = Effect.fnUntraced(function* (config: ReplicaConfig, actors: R
       Effect.promise(() => running.drain(config.drainMs === undefined ? {} : { deadlineMs: config.drainMs })),
     { interruptible: true }, // startup may wait long for the log, and interrupting it loses nothing
   )
+  flushCompileCache() // Node otherwise writes the cache at exit, which a killed replica never reaches
   state.started(replica)
   // Finalizers run in reverse order, so /ready fails before the drain begins.
   yield* Effect.addFinalizer(() => Effect.sync(() => state.stopping()))
