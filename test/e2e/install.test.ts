@@ -49,6 +49,15 @@ describe("the installed package", () => {
     )
   })
 
+  it.each(["--experimental-require-module", "--no-experimental-require-module"])(
+    "has the same objects in lockstep/admin as in the root, with %s",
+    (flag) => {
+      const program = `const admin = require("lockstep/admin")
+      console.log(typeof admin.createGroup, Object.keys(admin).filter((name) => admin[name] !== require("lockstep")[name]))`
+      expect(run(folder, process.execPath, "--no-warnings", flag, "-e", program)).toBe("function []\n")
+    },
+  )
+
   it("imports exactly the dependencies that package.json declares", () => {
     const found = new Set(
       globSync("dist/**/*.{js,ts,mts}", { cwd: installed })

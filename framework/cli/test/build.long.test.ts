@@ -104,6 +104,14 @@ it("copies a package that reads its own files, with the versions that it depends
   )
 })
 
+it("carries lockstep/admin", async () => {
+  using project = await projectWith({
+    "src/actors.ts": `${TYPESCRIPT}export { changeRuns } from "lockstep/admin"`,
+  })
+  const { folder } = await build(project)
+  expect(await evaluate(folder, 'all.changeRuns === (await import("lockstep")).changeRuns')).toBe("true")
+})
+
 it("carries a native addon, Yjs and Effect", async () => {
   using project = await projectWith({
     "src/actors.ts": `${TYPESCRIPT}

@@ -9,13 +9,6 @@ export function printable(text: string): string {
 /**
  * Makes text safe for a terminal, such as an error that quotes a caller. Control characters become escapes such as
  * `\u001b`, except line breaks and tabs. JSON text keeps its value.
- *
- * @example
- * ```ts
- * import { printableLines } from "lockstep"
- *
- * export const onError = (error: unknown): void => console.error(printableLines(String(error)))
- * ```
  */
 export function printableLines(text: string): string {
   return text

@@ -4,7 +4,7 @@
  */
 import "./node-version.ts"
 import { DefinitionError, Nondeterminism, WrongBuild } from "@lockstep/actor"
-import { enableInstanceofAcrossPackageCopies } from "@lockstep/core"
+import { enableInstanceofAcrossPackageCopies, printableLines as escapeLines } from "@lockstep/core"
 import {
   GroupMismatch,
   LogUnavailable,
@@ -82,7 +82,6 @@ export {
   Overloaded,
   SessionExpired,
   type Testimony,
-  printableLines,
 } from "@lockstep/core"
 export {
   GroupMismatch,
@@ -124,6 +123,7 @@ export {
   type TermReport,
   type Timing,
 } from "@lockstep/replication"
+// Aliases of the exports of "lockstep/admin". Add new functions for operators only there.
 export {
   abandonBuild,
   type AbandonBuildOptions,
@@ -187,6 +187,14 @@ export {
 } from "@lockstep/runtime"
 
 export { type HttpProblem, httpProblemOf } from "./http-problem.ts"
+
+/**
+ * @deprecated This helper is internal to Lockstep. Use your logger's escaping instead.
+ *
+ * Makes text safe for a terminal. Control characters become escapes such as `\u001b`, except line breaks and tabs.
+ * JSON text keeps its value.
+ */
+export const printableLines: (text: string) => string = escapeLines
 
 // Makes `instanceof` work across copies of the package for errors defined outside core.
 enableInstanceofAcrossPackageCopies({

@@ -1,6 +1,7 @@
 import { execFileSync } from "node:child_process"
 import { readFileSync } from "node:fs"
 import * as lockstep from "lockstep"
+import * as admin from "lockstep/admin"
 import * as develop from "lockstep/develop"
 import * as dynamic from "lockstep/dynamic"
 import * as effect from "lockstep/effect"
@@ -87,6 +88,33 @@ const VALUES = {
     "truncateLogs",
     "upgradeSchema",
   ],
+  "lockstep/admin": [
+    "HandOverUnfinished",
+    "MarginTooSmall",
+    "MembershipConflict",
+    "MessagingRefused",
+    "MessagingUnconfirmed",
+    "MoveRefused",
+    "MoveUnfinished",
+    "PlacementUnfinished",
+    "SchemaConflict",
+    "SplitPending",
+    "SplitRefused",
+    "SplitUnfinished",
+    "UpgradeRefused",
+    "UpgradeUnfinished",
+    "abandonBuild",
+    "changeMembership",
+    "changeRuns",
+    "compactGroup",
+    "createGroup",
+    "handOver",
+    "linkGroups",
+    "placeGroup",
+    "splitGroup",
+    "truncateLogs",
+    "upgradeSchema",
+  ],
   "lockstep/develop": ["TcpRelay", "develop", "developSites", "endWithUs", "killOnParentExit", "startServer"],
   "lockstep/dynamic": [
     "InvalidJson",
@@ -127,6 +155,24 @@ const VALUES = {
 }
 
 const TYPES = {
+  admin: [
+    "AbandonBuildOptions",
+    "ChangeMembershipOptions",
+    "ChangeRunsOptions",
+    "CompactOptions",
+    "CompactionReport",
+    "CreateGroupOptions",
+    "HandOverOptions",
+    "LinkGroupsOptions",
+    "PlaceGroupOptions",
+    "ReplicaLocation",
+    "RunChange",
+    "SplitGroupOptions",
+    "SplitRisks",
+    "TruncateOptions",
+    "TruncatedLog",
+    "UpgradeOptions",
+  ],
   index: [
     "AbandonBuildOptions",
     "ActorClass",
@@ -222,6 +268,7 @@ describe("the public API", () => {
     const names = (module: object) => Object.keys(module).toSorted()
     expect({
       lockstep: names(lockstep),
+      "lockstep/admin": names(admin),
       "lockstep/develop": names(develop),
       "lockstep/dynamic": names(dynamic),
       "lockstep/effect": names(effect),

@@ -82,7 +82,7 @@ export interface CreatedGroup extends GroupDescriptor {
  *
  * @example
  * ```ts
- * import { createGroup } from "lockstep"
+ * import { createGroup } from "lockstep/admin"
  *
  * await createGroup({
  *   servers: "nats://127.0.0.1:4222",

@@ -20,7 +20,7 @@ export interface ReleaseDescription {
   readonly platform?: string
 }
 
-const ENTRY_POINTS = ["develop", "dynamic", "effect", "gateway", "replica", "testing", "yjs"]
+const ENTRY_POINTS = ["admin", "develop", "dynamic", "effect", "gateway", "replica", "testing", "yjs"]
 
 /** Returns the id and the files of the manifest's release. */
 export async function assembleRelease(

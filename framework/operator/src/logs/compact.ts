@@ -49,7 +49,8 @@ export interface CompactionReport {
  *
  * @example
  * ```ts
- * import { compactGroup, stateMachine } from "lockstep"
+ * import { stateMachine } from "lockstep"
+ * import { compactGroup } from "lockstep/admin"
  *
  * const { isComplete, remains } = await compactGroup({
  *   servers: "nats://127.0.0.1:4222",

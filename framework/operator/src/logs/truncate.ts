@@ -53,7 +53,8 @@ export interface TruncatedLog {
  *
  * @example
  * ```ts
- * import { stateMachine, truncateLogs } from "lockstep"
+ * import { stateMachine } from "lockstep"
+ * import { truncateLogs } from "lockstep/admin"
  *
  * await truncateLogs({
  *   servers: "nats://127.0.0.1:4222",

@@ -62,7 +62,7 @@ export class HandOverUnfinished extends Error {
  *
  * @example
  * ```ts
- * import { handOver } from "lockstep"
+ * import { handOver } from "lockstep/admin"
  *
  * await handOver({ servers: "nats://127.0.0.1:4222", to: "r1" })
  * ```

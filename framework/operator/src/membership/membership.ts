@@ -161,7 +161,8 @@ export class MarginTooSmall extends Error {
  *
  * @example
  * ```ts
- * import { changeMembership, stateMachine } from "lockstep"
+ * import { stateMachine } from "lockstep"
+ * import { changeMembership } from "lockstep/admin"
  *
  * // Replace r2 with r3, which is already running as a standby.
  * await changeMembership({

@@ -55,7 +55,8 @@ export interface PlaceGroupOptions extends Omit<ConnectionOptions, "name">, Pool
  *
  * @example
  * ```ts
- * import { placeGroup, stateMachine } from "lockstep"
+ * import { stateMachine } from "lockstep"
+ * import { placeGroup } from "lockstep/admin"
  *
  * await placeGroup({
  *   servers: "nats://127.0.0.1:4222",

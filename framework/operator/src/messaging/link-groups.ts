@@ -43,7 +43,7 @@ export interface LinkGroupsOptions extends Omit<ConnectionOptions, "name"> {
  *
  * @example
  * ```ts
- * import { linkGroups } from "lockstep"
+ * import { linkGroups } from "lockstep/admin"
  *
  * await linkGroups({ servers: "nats://127.0.0.1:4222", groups: ["shop", "bank"] })
  * ```

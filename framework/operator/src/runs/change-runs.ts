@@ -35,7 +35,7 @@ export interface ChangeRunsOptions extends Omit<ConnectionOptions, "name"> {
  *
  * @example
  * ```ts
- * import { changeRuns } from "lockstep"
+ * import { changeRuns } from "lockstep/admin"
  *
  * await changeRuns({ servers: "nats://127.0.0.1:4222", action: "resume", workflow: "Order.checkout" })
  * ```

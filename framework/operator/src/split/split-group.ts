@@ -73,7 +73,7 @@ export class SplitUnfinished extends Error {
  *
  * @example
  * ```ts
- * import { splitGroup } from "lockstep"
+ * import { splitGroup } from "lockstep/admin"
  *
  * await splitGroup({ servers: "nats://127.0.0.1:4222", partitions: 4 })
  * ```

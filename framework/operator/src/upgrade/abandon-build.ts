@@ -35,7 +35,7 @@ export interface AbandonBuildOptions extends Omit<ConnectionOptions, "name"> {
  *
  * @example
  * ```ts
- * import { abandonBuild } from "lockstep"
+ * import { abandonBuild } from "lockstep/admin"
  *
  * await abandonBuild({ servers: "nats://127.0.0.1:4222", through: 8431 })
  * ```

@@ -146,7 +146,7 @@ export class SchemaConflict extends Error {
  *
  * @example
  * ```ts
- * import { upgradeSchema } from "lockstep"
+ * import { upgradeSchema } from "lockstep/admin"
  *
  * declare class Account {} // the new version of the class
  *

@@ -1,5 +1,6 @@
 // Compiled under each module resolution. An import that became `any` would leave its directive unused.
 import { connect } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { develop } from "lockstep/develop"
 import { connectDynamic } from "lockstep/dynamic"
 import { createGateway } from "lockstep/gateway"
@@ -11,6 +12,8 @@ import { YDoc } from "lockstep/yjs"
 export function misuse(): void {
   // @ts-expect-error
   connect({ servers: 4222 })
+  // @ts-expect-error
+  createGroup({ servers: 4222 })
   // @ts-expect-error
   develop([7])
   // @ts-expect-error
