@@ -3,7 +3,7 @@
 import { spawnSync } from "node:child_process"
 import { existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { basename, dirname, join, relative, sep } from "node:path"
-import type { OutputChunk, OutputOptions } from "rolldown"
+import type { OutputChunk, OutputOptions, Plugin } from "rolldown"
 import { inlineConsoleFiles } from "../../framework/cli/src/bundle/console-files.ts"
 
 const root = join(import.meta.dirname, "../..")
@@ -112,7 +112,7 @@ async function bundle(
     platform: "node",
     resolve: { conditionNames: ["@lockstep/source", "node", "import", "default"] },
     external: isExternal,
-    plugins: [inlineConsoleFiles],
+    plugins: [inlineConsoleFiles, deferSegmenter()],
     transform: { target: "node22.19" },
     // These warnings describe output that fails when it runs.
     onLog: (level, log, report) =>
@@ -128,6 +128,19 @@ async function bundle(
   })
   await build.close()
   return output.filter((file) => file.type === "chunk")
+}
+
+/** Effect's command line creates an `Intl.Segmenter` when it loads. That is slow, and only help texts need it. */
+function deferSegmenter(): Plugin {
+  const eager = /(?<=const graphemeSegmenter = )[^;]+/
+  const lazy = "{ segment(text) { return (this.loaded ??= $&).segment(text) } }"
+  return {
+    name: "defer-segmenter",
+    transform: {
+      filter: { id: /effect.dist.cli.CliOutput\.js$/ },
+      handler: (code) => ({ code: code.replace(eager, lazy), map: null }), // no line moves
+    },
+  }
 }
 
 function entryPoints(): ReadonlyArray<ExportTarget> {
