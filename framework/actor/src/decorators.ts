@@ -1,3 +1,4 @@
+import util from "node:util"
 import "reflect-metadata"
 import type { Mode } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
@@ -113,7 +114,11 @@ export function Replicated<ClassMode extends Mode>(
   context?: { readonly kind: "class" },
 ) => void
 export function Replicated(options: ClassMetadata): (actorClass: new () => object) => void {
-  return (actorClass) => Reflect.defineMetadata(CLASS_METADATA_KEY, options, actorClass)
+  const site = util.getCallSites?.(2, { sourceMap: false })[1] // experimental, and only saves time
+  return (actorClass) => {
+    Reflect.defineMetadata(CLASS_METADATA_KEY, options, actorClass)
+    Reflect.defineMetadata("lockstep:site", site, actorClass) // for framework/runtime/src/build/modules.ts
+  }
 }
 
 /**

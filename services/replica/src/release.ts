@@ -18,16 +18,7 @@ export function isBundle(file: string): boolean {
  */
 export async function importActorsModule(file: string): Promise<unknown> {
   if (!isBundle(file)) return import(pathToFileURL(file).href)
-  const path = realpathSync(file)
-  const module = await importBundle(pathToFileURL(path))
-  Reflect.set(globalThis, BUNDLE, { path, actors: module.actors })
-  return module
-}
-
-/** Tells framework/runtime/src/build/modules.ts the file of the classes, so that it needs no debugger. */
-const BUNDLE = Symbol.for("lockstep/bundle")
-
-async function importBundle(url: URL): Promise<{ readonly actors?: unknown }> {
+  const url = pathToFileURL(realpathSync(file))
   const release = new URL(".", url).href
   if (import.meta.url.startsWith(release)) return import(url.href)
   const hooks = registerHooks({

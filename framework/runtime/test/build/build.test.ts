@@ -69,30 +69,33 @@ describe("a replica's build", () => {
   })
 })
 
-describe("the build of a release", () => {
+describe("the file of a class", () => {
   it.each([
-    ["its bundle", "class Account {}"],
-    ["a copied package", 'import { Account } from "./node_modules/bank/index.mjs"'],
-  ])("is the same without the debugger, for a class in %s", (_, declaration) => {
-    const cwd = mkdtempSync(join(folder, "release-"))
-    mkdirSync(join(cwd, "node_modules/bank"), { recursive: true })
-    writeFileSync(join(cwd, "node_modules/bank/index.mjs"), "export class Account {}")
+    ["is known without the debugger if it applies the decorator", "class Account {}", false],
+    ["is found by the debugger if another applies it", 'import { Account } from "./bank.mjs"', true],
+  ])("%s", (_, declaration, needsDebugger) => {
+    const cwd = mkdtempSync(join(folder, "located-"))
+    writeFileSync(join(cwd, "bank.mjs"), "export class Account {}")
     writeFileSync(
-      join(cwd, "actors.js"),
-      `// Bundled by \`lockstep build\`.\n${declaration}\nexport const actors = [Account]`,
+      join(cwd, "actors.mjs"),
+      `import { Replicated } from "@lockstep/actor"\n${declaration}\nReplicated({})(Account)\nexport { Account }`,
     )
-    const dependenciesAfter = (load: string): string => {
+    const dependenciesAfter = (preparation: string): string => {
       const program = `
         import { Session } from "node:inspector"
-        import { importActorsModule } from "${root}services/replica/src/release.ts"
+        import util from "node:util"
         import { dependenciesOfClasses } from "${root}framework/runtime/dist/build/modules.js"
-        const { connect } = Session.prototype
-        Session.prototype.connect = function () { console.log("debugger"); connect.call(this) }
-        console.log(dependenciesOfClasses((await ${load}("./actors.js")).actors))`
+        const { post } = Session.prototype
+        Session.prototype.post = function (method, ...rest) {
+          if (method === "Debugger.enable") console.log("debugger")
+          post.call(this, method, ...rest)
+        }
+        ${preparation}
+        console.log(dependenciesOfClasses([(await import("./actors.mjs")).Account]))`
       return spawnSync(process.execPath, ["--input-type=module", "-e", program], { cwd }).stdout.toString()
     }
-    const known = dependenciesAfter("importActorsModule")
-    expect(known).toContain("actors.js")
-    expect(dependenciesAfter("import")).toBe(`debugger\n${known}`)
+    const found = dependenciesAfter("")
+    expect(found).toContain(needsDebugger ? "bank.mjs" : "actors.mjs")
+    expect(dependenciesAfter("delete util.getCallSites")).toBe(needsDebugger ? found : `debugger\n${found}`)
   })
 })
