@@ -18,18 +18,3 @@ it(
     expect(checked["freshness"]).toBeGreaterThan(bySuite({ long: 2500, soak: 5000 }))
   },
 )
-
-it("does not let queries starve a command while the window is full", () => {
-  const world = { from: 138_518_003_718, count: 1, limits: { mode: "leaderless" } }
-  expect(replays(runJob(world), world)).toEqual([])
-})
-
-it("counts an increment that a substitute makes after the owners have compacted a deletion", () => {
-  const world = { from: 424_242_003_867, count: 1, limits: { mode: "leaderless" } }
-  expect(replays(runJob(world), world)).toEqual([])
-})
-
-it("tells apart two calls that drew the same random name", () => {
-  const world = { from: 424_242_004_733, count: 1, limits: { mode: "leaderless" } }
-  expect(replays(runJob(world), world)).toEqual([])
-})

@@ -20,17 +20,3 @@ it("conserves money between two simulated groups with liars, roster changes and 
   ]
   expect(expected.filter((kind) => (faults[kind] ?? 0) < 3)).toEqual([])
 }, 600_000)
-
-it("releases batches whose checkpoint every voter has taken during a replay", () => {
-  expect(runJob({ from: 4874, count: 1, limits: SLICES["linked-groups"].long.limits }).failed).toEqual([])
-})
-
-it("delivers to a restored receiver although a sending voter has seen its old cursor", () => {
-  const { limits } = SLICES["linked-groups"].long
-  for (const from of [1832, 2757]) expect(runJob({ from, count: 1, limits }).failed).toEqual([])
-})
-
-it("comes to rest although a liar's corrupt state keeps a recurring timer", () => {
-  const { limits } = SLICES["linked-groups"].long
-  expect(runJob({ from: 138_518_001_117, count: 1, limits }).failed).toEqual([])
-})

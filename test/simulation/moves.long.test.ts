@@ -29,24 +29,3 @@ it.each([
   expect(replays(done, slice)).toEqual([])
   expect(covered.filter((fault) => !(fault in done.totals.faults))).toEqual([])
 })
-
-it.each([6188, 9198])(
-  "keeps the voters whose certificate a recovering voter needs: seed %i",
-  { timeout: 120_000 },
-  (from) => {
-    const slice = { from, count: 1, limits: { mode: "moves" } }
-    expect(replays(runJob(slice), slice)).toEqual([])
-  },
-)
-
-it("ends a move whose truncated roster too few voters can confirm", { timeout: 120_000 }, () => {
-  const slice = { from: 287, count: 1, limits: { mode: "moves" } }
-  const done = runJob(slice)
-  expect(replays(done, slice)).toEqual([])
-  expect(done.totals.faults).toHaveProperty(["move: a proposed roster is appended again"])
-})
-
-it("starts a new build again if the only holder of its checkpoints dies", { timeout: 120_000 }, () => {
-  const slice = { from: 9107, count: 1, limits: { mode: "moves" } }
-  expect(replays(runJob(slice), slice)).toEqual([])
-})

@@ -9,8 +9,3 @@ it("breaks no rule when builds change and roll back from the log's first entry o
   expect(done.totals.faults["rollout: killed"]).toBeGreaterThan(180)
   expect(done.totals.answered).toBeGreaterThan(5000)
 }, 600_000)
-
-it("holds a rollout until a replica's own announcement is in the log, after its rollback and return", () => {
-  const world = { from: 2652, count: 1, limits: { mode: "new-builds" } }
-  expect(replays(runJob(world), world)).toEqual([])
-})

@@ -46,10 +46,3 @@ describe("the primary-backup mode in hundreds of simulated worlds", () => {
     expect(totals.checked["freshness"]).toBeGreaterThan(bySuite({ long: 500, soak: 1000 }))
   })
 })
-
-describe("the primary-backup mode in a pinned world", () => {
-  it("breaks no rule if an operator wants another change while an election waits for a removed primary", () => {
-    const job = { from: 138_518_001_130, count: 1, limits: slice.limits }
-    expect(replays(runJob(job), job)).toEqual([])
-  }, 60_000)
-})

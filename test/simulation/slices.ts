@@ -3,14 +3,14 @@ import type { Done, Job } from "./worker.ts"
 /** `npm run soak` sets this variable. The long slices of three modes then have more seeds, and higher floors. */
 const IS_SOAK = process.env["LOCKSTEP_SOAK"] === "1"
 
-/** Chooses between a figure of the long suite and that of `npm run soak`. */
+/** Chooses between a figure of `npm run test:full` and that of `npm run soak`. */
 export function bySuite({ long, soak }: { readonly long: number; readonly soak: number }): number {
   return IS_SOAK ? soak : long
 }
 
 /**
- * The seed ranges that the tests run. They are fixed, so only a code change can cause a failure. `npm test`
- * runs the first seeds, and `npm run test:long` continues from there.
+ * The seed ranges that the tests run. They are fixed, so only a code change can cause a failure. A quick test
+ * runs the first seeds, and a long one continues from there.
  */
 export const SLICES = {
   "state-machine": {

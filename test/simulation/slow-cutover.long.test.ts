@@ -10,8 +10,3 @@ it("breaks no rule when a new build takes over while the old build still writes 
   expect(done.totals.faults["rollout: surge voter"]).toBe(60)
   expect(done.totals.answered).toBeGreaterThan(3000)
 }, 600_000)
-
-it("lets calls wait while the surge voter that the new build needs is paused", () => {
-  const world = { from: 138_518_001_372, count: 1, limits: { mode: "slow-cutover" } }
-  expect(replays(runJob(world), world)).toEqual([])
-})

@@ -24,13 +24,6 @@ it("breaks no rule in the worlds of splits", { timeout: 600_000 }, () => {
   expect(COVERED.filter((fault) => !(fault in done.totals.faults))).toEqual([])
 })
 
-it("loses nothing when a kill blocks a rollout, and the old build returns", () => {
-  const job = { ...SLICES.splits.long, from: 3726, count: 1 }
-  const done = runJob(job)
-  expect(replays(done, job)).toEqual([])
-  expect(done.totals.faults["split: a rollout needs the old build"]).toBe(1)
-})
-
 const COVERED_WITH_PRIMARIES = [
   "split: from 1 to 2",
   "split: from 2 to 4",

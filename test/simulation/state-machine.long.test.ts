@@ -36,13 +36,3 @@ describe("the state machine mode in hundreds of simulated worlds", () => {
     ])
   })
 })
-
-it("serves calls again if a voter takes its last checkpoint while it replays the entries after a cutover", () => {
-  const world = { from: 424_242_000_847, count: 1, limits: { mode: "state-machine" } }
-  expect(replays(runJob(world), world)).toEqual([])
-})
-
-it("expects no call during the faults if the only client loses its first openings", () => {
-  const world = { from: 424_242_004_527, count: 1, limits: { mode: "state-machine" } }
-  expect(replays(runJob(world), world)).toEqual([])
-})

@@ -11,14 +11,3 @@ it("breaks no rule in simulated state machines whose calls never end, and whose 
   expect(done.totals.faults["stuck: a liar states it too"]).toBeGreaterThan(100)
   expect(done.totals.faults["stuck: a liar claims to have finished"]).toBeGreaterThan(30)
 }, 900_000)
-
-it.each([
-  [29467, "a replica keeps a raised limit when its build takes over"],
-  [11474, "a takeover ignores the previous build's later checkpoints"],
-  [15007, "a removed voter serves the checkpoint that its successors lack"],
-  [16280, "shards from before two changes of the roster restore the state"],
-  [9780, "a transfer that reconnects after a change of the roster still finds the earlier shards"],
-])("seed %i: %s", (from) => {
-  const slice = { from, count: 1, limits: { mode: "state-machine", stuckCalls: true } }
-  expect(replays(runJob(slice), slice)).toEqual([])
-})

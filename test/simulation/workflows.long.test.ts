@@ -20,8 +20,3 @@ it("completes or undoes every saga between two simulated groups, despite a liar"
   expect(checked["compensations"]).toBeGreaterThan(200)
   expect(checked["suspensions"]).toBeGreaterThan(0)
 }, 600_000)
-
-it("accepts an effect that starts once the checkpoint that brought it is committed", () => {
-  const job = { from: 138_518_002_972, count: 1, limits: SLICES.workflows.long.limits }
-  expect(replays(runJob(job), job)).toEqual([])
-}, 60_000)

@@ -1,0 +1,98 @@
+// Each of these worlds has exposed a bug in a protocol or in a check.
+import { describe, expect, it } from "vitest"
+import { runJob } from "./bundled-worker.ts"
+import { replays } from "./slices.ts"
+import type { Job } from "./worker.ts"
+
+pin({ mode: "state-machine" }, [
+  [
+    424_242_000_847,
+    "serves calls again if a voter takes its last checkpoint while it replays the entries after a cutover",
+  ],
+  [424_242_004_527, "expects no call during the faults if the only client loses its first openings"],
+])
+
+pin({ mode: "state-machine", stuckCalls: true }, [
+  [29467, "a replica keeps a raised limit when its build takes over"],
+  [11474, "a takeover ignores the previous build's later checkpoints"],
+  [15007, "a removed voter serves the checkpoint that its successors lack"],
+  [16280, "shards from before two changes of the roster restore the state"],
+  [9780, "a transfer that reconnects after a change of the roster still finds the earlier shards"],
+])
+
+pin({ mode: "primary-backup" }, [
+  [138_518_001_130, "an operator wants another change while an election waits for a removed primary"],
+])
+
+pin({ mode: "multi-master" }, [
+  [1718, "settles a command in doubt after a peer has lost records that it had reported"],
+  [3699, "does not let queries starve a command while the window is full"],
+  [8110, "explains a timeout at a replica that is behind the session"],
+  [424_242_001_128, "explains a timeout at a replica that catches up with the session too late"],
+])
+
+pin({ mode: "leaderless" }, [
+  [138_518_003_718, "does not let queries starve a command while the window is full"],
+  [424_242_003_867, "counts an increment that a substitute makes after the owners have compacted a deletion"],
+  [424_242_004_733, "tells apart two calls that drew the same random name"],
+])
+
+pin({ mode: "linked-groups" }, [
+  [4874, "releases batches whose checkpoint every voter has taken during a replay"],
+  [1832, "delivers to a restored receiver although a sending voter has seen its old cursor"],
+  [2757, "delivers to a restored receiver although a sending voter has seen its old cursor"],
+  [138_518_001_117, "comes to rest although a liar's corrupt state keeps a recurring timer"],
+])
+
+pin({ mode: "workflows" }, [
+  [138_518_002_972, "accepts an effect that starts once the checkpoint that brought it is committed"],
+])
+
+pin({ mode: "new-builds" }, [
+  [2652, "holds a rollout until a replica's own announcement is in the log, after its rollback and return"],
+])
+
+pin({ mode: "slow-cutover" }, [
+  [138_518_001_372, "lets calls wait while the surge voter that the new build needs is paused"],
+])
+
+pin({ mode: "service" }, [
+  [100_406, "accepts a read by the old build, after the checkpoint that a new build takes over from"],
+  [
+    112_799,
+    "recovers by a replica's advice when one voter is lost and the others stop while the log is full",
+  ],
+  [110_595, "lets calls wait for a straggling voter whose build decides the quorum"],
+])
+
+pin({ mode: "moves" }, [
+  [6188, "keeps the voters whose certificate a recovering voter needs"],
+  [9198, "keeps the voters whose certificate a recovering voter needs"],
+  [9107, "starts a new build again if the only holder of its checkpoints dies"],
+])
+
+it("ends a move whose truncated roster too few voters can confirm", () => {
+  const { failures, faults } = run({ mode: "moves" }, 287)
+  expect(failures).toEqual([])
+  expect(faults).toHaveProperty(["move: a proposed roster is appended again"])
+})
+
+it("loses nothing when a kill blocks a rollout, and the old build returns", () => {
+  const { failures, faults } = run({ mode: "splits" }, 3726)
+  expect(failures).toEqual([])
+  expect(faults["split: a rollout needs the old build"]).toBe(1)
+})
+
+function pin(limits: Job["limits"], worlds: Array<[seed: number, behaviour: string]>) {
+  describe(`a world of ${limits.mode}`, () => {
+    it.each(worlds)("seed %i: %s", (seed) => {
+      expect(run(limits, seed).failures).toEqual([])
+    })
+  })
+}
+
+function run(limits: Job["limits"], seed: number) {
+  const job = { from: seed, count: 1, limits }
+  const done = runJob(job)
+  return { failures: replays(done, job), faults: done.totals.faults }
+}

@@ -1,0 +1,3 @@
+import { findsMutants, SAMPLE } from "./mutant-tests.ts"
+
+findsMutants(SAMPLE)
