@@ -1,12 +1,12 @@
-import { globSync, readFileSync } from "node:fs"
+import { readFileSync } from "node:fs"
 import { availableParallelism } from "node:os"
 import { join, relative } from "node:path"
-import { configDefaults, defineConfig, type TestUserConfig, type ViteUserConfig } from "vitest/config"
+import { defineConfig, type TestUserConfig, type ViteUserConfig } from "vitest/config"
 import { BaseSequencer, type TestSpecification } from "vitest/node"
-import { FILES_MAX } from "./infra/vitest/admission.ts"
 import { needsOwnProcess, replacesModules } from "./infra/vitest/isolation.ts"
 import { BUNDLED, bundledLibraries } from "./infra/vitest/libraries.ts"
-import { orderTestFiles } from "./infra/vitest/schedule.ts"
+import { filesOf, isLong, reportOf, TEST_FILES } from "./infra/vitest/suites.ts"
+import { timeOf } from "./infra/vitest/times.ts"
 
 const major = Number(process.versions.node.split(".")[0])
 if (major < 22)
@@ -41,103 +41,84 @@ const bundled = (test: TestUserConfig): ViteUserConfig => ({
   test: { ...test, execArgv: V8_FLAGS, server: { deps: { external: [BUNDLED] } } },
 })
 
-/** Slow tests. Only `npm run test:long` runs them. */
-const LONG = "**/*.long.test.ts"
+/** The npm scripts name a suite or a tier, and `npx vitest` can reach every file. */
+const suite = process.env["TEST_SUITE"]
+const files = suite === undefined ? TEST_FILES : filesOf(suite)
+const hosts = suite === undefined ? ["test/hosts/**/*.hosts.test.ts"] : []
+const { pure = [], alone = [], unbundled = [], real = [], long = [] } = Object.groupBy(files, projectOf)
 
-/** Tests under real supervisors, which need root. Only `npm run test:hosts` runs them. */
-const HOSTS = "test/hosts/**/*.hosts.test.ts"
-
-/** The quick tests that may start servers and processes. */
-const REAL = [
-  "framework/{cli,console,lockstep,nats,operator,runtime}/test/**/*.test.ts",
-  "{services,samples}/*/test/**/*.test.ts",
-  "test/**/*.test.ts",
-]
-
-const realFiles = globSync(REAL, { cwd: import.meta.dirname, exclude: [LONG, HOSTS, "**/node_modules"] })
-const realFilesWhere = (isSelected: (text: string) => boolean): Array<string> =>
-  realFiles.filter((file) => isSelected(readFileSync(join(import.meta.dirname, file), "utf8")))
-
-/** Quick tests that change or examine their whole process, and therefore need a worker of their own. */
-const ALONE = [
-  "framework/actor/test/actors-twice.test.ts",
-  "framework/actor/test/guard.test.ts",
-  ...realFilesWhere(needsOwnProcess),
-]
-
-/** Those of them that replace or reload modules, and therefore need Vitest to load each source file. */
-const UNBUNDLED = realFilesWhere(replacesModules)
-
-/** Limits that only catch hangs. They are generous, because several files share each core. */
-const patient = { hookTimeout: 120_000, expect: { poll: { timeout: 15_000 } } }
-
-/** Files that may wait begin when the cores have room for them. */
-const admitted = {
-  maxWorkers: FILES_MAX,
-  setupFiles: ["infra/vitest/before-file.ts"],
-  sequence: { groupOrder: 2 },
+/** A project is a way to run a file. It does not depend on the file's suite. */
+function projectOf(file: string): "pure" | "alone" | "unbundled" | "real" | "long" {
+  if (isLong(file)) return "long"
+  if (/^framework\/actor\/test\/(actors-twice|guard)\.test/.test(file)) return "alone"
+  // The tests of these packages start neither servers nor processes.
+  if (/^framework\/(core|actor|replication|testing)\//.test(file)) return "pure"
+  const text = readFileSync(join(import.meta.dirname, file), "utf8")
+  if (replacesModules(text)) return "unbundled"
+  return needsOwnProcess(text) ? "alone" : "real"
 }
 
-/** Orders the files of each project. Projects stay apart, because a worker is reused only for the very next file. */
-class MixingSequencer extends BaseSequencer {
-  override async sort(files: Array<TestSpecification>): Promise<Array<TestSpecification>> {
-    // oxlint-disable-next-line unicorn/no-array-sort -- a method of the sequencer, not of an array
-    const projects = Map.groupBy(await super.sort(files), ({ project }) => project)
-    return [...projects.values()].flatMap((own) => {
-      const byPath = Map.groupBy(own, ({ moduleId }) => relative(import.meta.dirname, moduleId))
-      return orderTestFiles([...byPath.keys()]).flatMap((path) => byPath.get(path) ?? [])
-    })
+/** More files run at once than two cores could compute, because most spend much of their time waiting. */
+const WORKERS = 4
+
+const setupFiles = ["infra/vitest/before-file.ts"]
+
+/** The settings of files that may wait. The limits only catch hangs, because several files share each core. */
+const waiting = {
+  setupFiles,
+  maxWorkers: WORKERS,
+  sequence: { groupOrder: 2 },
+  testTimeout: 120_000,
+  hookTimeout: 120_000,
+  expect: { poll: { timeout: 15_000 } },
+}
+
+/** Starts the longest files first, so that none is left to run alone at the end. */
+class LongestFirst extends BaseSequencer {
+  /** Projects stay apart, because a worker is reused only for the very next file. */
+  override async sort(specs: Array<TestSpecification>): Promise<Array<TestSpecification>> {
+    return [...Map.groupBy(longestFirst(specs), ({ project }) => project).values()].flat()
   }
+
+  override async shard(specs: Array<TestSpecification>): Promise<Array<TestSpecification>> {
+    const { index = 1, count = 1 } = this.ctx.config.shard ?? {}
+    return longestFirst(specs).filter((_, place) => place % count === index - 1)
+  }
+}
+
+function longestFirst(specs: Array<TestSpecification>): Array<TestSpecification> {
+  return specs.toSorted((a, b) => secondsOf(b) - secondsOf(a) || (a.moduleId < b.moduleId ? -1 : 1))
+}
+
+function secondsOf({ moduleId }: TestSpecification): number {
+  return timeOf(relative(import.meta.dirname, moduleId)).wallSeconds
 }
 
 export default defineConfig({
   ...source,
   test: {
-    globalSetup: ["infra/vitest/admission.ts", "infra/vitest/memory-folder.ts"],
-    sequence: { sequencer: MixingSequencer },
+    globalSetup: ["infra/vitest/hangs.ts", "infra/vitest/memory-folder.ts"],
+    ...(suite !== undefined && { reporters: ["default", ["json", { outputFile: reportOf(suite) }]] }),
+    sequence: { sequencer: LongestFirst },
     projects: [
       bundled({
         name: "pure",
-        // Packages whose tests start neither servers nor processes.
-        include: ["framework/{core,actor,replication,testing}/test/**/*.test.ts"],
-        exclude: [...configDefaults.exclude, LONG, ...ALONE],
+        include: pure,
+        setupFiles,
         isolate: false,
         // These tests never wait, and each further worker would load the framework again.
-        maxWorkers: Math.min(availableParallelism(), FILES_MAX),
+        maxWorkers: Math.min(availableParallelism(), WORKERS),
         sequence: { groupOrder: 1 },
         testTimeout: 60_000,
       }),
-      bundled({
-        name: "alone",
-        include: ALONE,
-        exclude: UNBUNDLED,
-        ...admitted,
-        ...patient,
-        testTimeout: 120_000,
-      }),
+      bundled({ name: "alone", include: alone, ...waiting }),
+      { ...source, test: { name: "unbundled", include: unbundled, ...waiting } },
+      bundled({ name: "real", include: real, isolate: false, ...waiting }),
+      bundled({ name: "long", include: long, ...waiting, testTimeout: 300_000 }),
+      // These tests need root. Only `npm run test:hosts` runs them.
       {
         ...source,
-        test: { name: "unbundled", include: UNBUNDLED, ...admitted, ...patient, testTimeout: 120_000 },
-      },
-      bundled({
-        name: "real",
-        include: REAL,
-        exclude: [...configDefaults.exclude, LONG, HOSTS, ...ALONE],
-        isolate: false,
-        ...admitted,
-        ...patient,
-        testTimeout: 120_000,
-      }),
-      bundled({
-        name: "long",
-        include: [LONG],
-        ...admitted,
-        ...patient,
-        testTimeout: 300_000,
-      }),
-      {
-        ...source,
-        test: { name: "hosts", include: [HOSTS], testTimeout: 600_000, hookTimeout: 600_000 },
+        test: { name: "hosts", include: hosts, testTimeout: 600_000, hookTimeout: 600_000 },
       },
     ],
   },

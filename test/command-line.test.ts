@@ -10,6 +10,7 @@ const COMMANDS = {
   mutants: "test/simulation/mutation.ts",
   bench: "test/bench/main.ts",
   chaos: "test/chaos/main.ts",
+  "test:full": "test/full.ts",
   soak: "test/soak/main.ts",
 }
 

@@ -28,3 +28,11 @@ it.each([
   const script = join(root, "infra/scripts/test-totals.mjs")
   expect(spawnSync(process.execPath, [script, file], { encoding: "utf8" }).stdout).toBe(`${line}\n`)
 })
+
+it("fails if a report is missing", () => {
+  const args = ["infra/scripts/test-totals.mjs", "missing.json"]
+  expect(spawnSync(process.execPath, args, { cwd: root, encoding: "utf8" })).toMatchObject({
+    status: 1,
+    stdout: "0 passed, 1 failed\n",
+  })
+})

@@ -20,7 +20,7 @@ jobs:
   ci:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 30
     container:
       image: node:24-bookworm
       options: --init # reaps the processes that tests orphan on purpose
@@ -35,6 +35,29 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y python3-venv
       - run: bash .ci/run
+
+  suite:
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [quick, mutants, simulation, chaos, end-to-end, upgrade, recovery, scaling, deploy, runtime]
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    container:
+      image: node:24-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: infra/otel/collector/go.mod
+          cache: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: apt-get update && apt-get install -y python3-venv
+      - run: npm ci
+      - run: npm run test:full -- --suite ${{ matrix.suite }}
 
   soak:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

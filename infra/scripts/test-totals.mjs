@@ -3,7 +3,7 @@
 // Sums vitest's JSON reports and prints "N passed, N failed[, N skipped]", the last line of CI. A missing
 // report counts as a failure, and so does a test file that could not be loaded. Errors outside any test are
 // not in the reports; .ci/run detects them from vitest's exit code. A skipped test counts as failed, unless CI
-// cannot be expected to run it. Runs on Node 20.
+// cannot be expected to run it. The exit code is 1 if any test has failed. Runs on Node 20.
 import { readFileSync } from "node:fs"
 
 /** The tests that CI may skip, by path and title. */
@@ -24,6 +24,7 @@ const sum = (kind) => all.reduce((count, total) => count + total[kind], 0)
 console.log(
   `${sum("passed")} passed, ${sum("failed")} failed${sum("skipped") > 0 ? `, ${sum("skipped")} skipped` : ""}`,
 )
+if (sum("failed") > 0) process.exitCode = 1
 
 function totals(file) {
   let report

@@ -1,22 +1,19 @@
-// Runs before each test file, in the file's worker, and waits for the file's turn (admission.ts).
+// Runs before each test file, in the file's worker.
 import { once } from "node:events"
 import { connect, type Socket } from "node:net"
-import { getPriority, setPriority } from "node:os"
 import { join, relative } from "node:path"
 import { pid } from "node:process"
-import { beforeEach, expect, inject } from "vitest"
+import { afterAll, beforeEach, expect, inject } from "vitest"
 import type { Progress } from "./hangs.ts"
-import { isComputing } from "./schedule.ts"
-
-const NICENESS = 5
+import { startMeasuring } from "./times.ts"
 
 /** Tests of disks and their faults use a real one. A failed chaos run also leaves its evidence there. */
 const ON_DISK = /chaos|disk|storage|journal|evidence/
 
 const file = relative(join(import.meta.dirname, "../.."), expect.getState().testPath ?? "")
 
-// A file that only computes gets a lower priority, so that it uses the time in which the other files wait.
-if (isComputing(file)) setPriority(Math.max(getPriority(), NICENESS))
+// Outside a suite, a run may select single tests, or charge one file for loading the framework.
+if (process.env["TEST_SUITE"] !== undefined && process.platform === "linux") afterAll(startMeasuring(file))
 
 const memoryFolder = inject("memoryFolder")
 if (memoryFolder !== undefined) {
@@ -24,16 +21,17 @@ if (memoryFolder !== undefined) {
   else process.env["TMPDIR"] = memoryFolder
 }
 
-// A worker that runs several files evaluates this module anew for each. The last file's connection holds a place.
-const worker: typeof globalThis & { admission?: Socket } = globalThis
-worker.admission?.destroy()
-worker.admission = connect(inject("admissionPort"), "127.0.0.1")
-await once(worker.admission, "data")
-worker.admission.unref()
+// A worker that runs several files evaluates this module anew for each, and keeps its connection.
+const worker: typeof globalThis & { progress?: Socket } = globalThis
+if (worker.progress === undefined) {
+  worker.progress = connect(inject("progressPort"), "127.0.0.1")
+  await once(worker.progress, "connect")
+  worker.progress.unref()
+}
 
 reportProgress(file)
 beforeEach(({ task }) => reportProgress(`${file} > ${task.name}`))
 
 function reportProgress(place: string): void {
-  worker.admission?.write(`${JSON.stringify({ pid, place } satisfies Progress)}\n`)
+  worker.progress?.write(`${JSON.stringify({ pid, place } satisfies Progress)}\n`)
 }

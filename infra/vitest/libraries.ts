@@ -26,6 +26,7 @@ export function bundledLibraries(folder = join(root, ".cache/libraries")): Plugi
     name: "bundled-libraries",
     enforce: "pre",
     // Vitest caches modules with their resolved imports, so a run may never call `resolveId`.
+    // oxlint-disable-next-line typescript/no-misused-promises -- Vitest awaits this hook
     async configureVitest({ vitest, defineCacheKeyGenerator }) {
       isWatching = vitest.config.watch
       defineCacheKeyGenerator(() => (isWatching ? "sources" : "bundle"))
