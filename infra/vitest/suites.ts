@@ -28,7 +28,7 @@ export const CHOSEN = {
   edit: ["test/conformance/conformance.test.ts", "test/conformance/command-rules.test.ts"],
   ci: [
     "framework/cli/test/backup.long.test.ts",
-    "framework/cli/test/signed.long.test.ts",
+    "framework/cli/test/deploy.long.test.ts",
     "test/chaos/chaos.long.test.ts",
     "test/conformance/conformance.long.test.ts",
     "test/integration/upgrade.long.test.ts",
