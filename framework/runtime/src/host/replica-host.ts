@@ -232,6 +232,8 @@ export class ReplicaHost {
       ...this.#protocol.status,
       ...(limiter && { rateLimits: limiter.status }),
     }
+    if (this.#failed)
+      return { ...status, caughtUp: false, waits: "a partition has failed, and the replica needs a restart" }
     if (this.#journalError !== undefined) {
       const waits = `journal writes are failing (${this.#journalError}). Free up space or repair the disk; the replica resumes automatically`
       return { ...status, caughtUp: false, waits }

@@ -88,23 +88,26 @@ function stuckProblemOf(survey: GroupStatusSnapshot, call: StuckCall): HealthPro
 export function voterReportsOf(
   { replicas, rosters }: GroupStatusSnapshot,
   partition: number,
-): ReadonlyArray<PartitionReport & { readonly replica: string }> {
-  return replicas.flatMap(({ replica, partitions }) => {
+): ReadonlyArray<PartitionReport & { readonly replica: string; readonly live: boolean }> {
+  return replicas.flatMap(({ replica, live, partitions }) => {
     const isVoter = rosters[partition]?.voters.some((voter) => voter === replica) === true
     const report = isVoter ? partitionReportIn({ partitions }, partition) : undefined
-    return report === undefined ? [] : [{ ...report, replica }]
+    return report === undefined ? [] : [{ ...report, replica, live }]
   })
 }
 
 export function* partitionProblems(survey: GroupStatusSnapshot, partition: number): Generator<HealthProblem> {
   const [mode, voters] = [survey.replicas[0]?.mode, voterReportsOf(survey, partition)]
-  const able = voters.filter((report) => report.halted === undefined && !report.onProbation)
+  // A replica that has failed still serves the partitions that are caught up.
+  const running = voters.filter(({ live, caughtUp }) => live || caughtUp)
+  const able = running.filter((report) => report.halted === undefined && !report.onProbation)
   if (mode?.decides === "primary") {
     const led = able.flatMap(({ replica, term }) => (term?.primary === replica && term.isPrimary ? term : []))
     if (led.length === 0) yield { health: "down", text: `partition ${partition} has no responding primary` }
     else if (led.every(({ leased, committed, position }) => !leased || committed < position))
       yield degraded(`partition ${partition} has a primary that waits for its lease or its backups`)
-  }
+  } else if (mode?.decides !== "votes" && voters.length > 0 && running.length === 0)
+    yield { health: "down", text: `partition ${partition} has stopped on all its responding replicas` }
   if (mode?.decides !== "votes") return
   // `stuckProblemOf` judges the voters that wait for a verdict.
   const voting = able.filter(({ waits, stuck }) => waits === undefined || stuck !== undefined)
