@@ -39,7 +39,7 @@ describe("the two faster tiers", () => {
   })
 
   it("stay within their budgets", () => {
-    expect(cpuSecondsOf(edit)).toBeLessThan(280)
+    expect(cpuSecondsOf(edit)).toBeLessThan(240)
     expect(cpuSecondsOf(ci.filter(isLong))).toBeLessThan(1100)
   })
 })
