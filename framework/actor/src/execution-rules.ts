@@ -44,7 +44,8 @@ export function executionRulesOf(
   message: ReceivedMessage | undefined,
 ): ExecutionRules {
   if (semantics <= LEGACY_SEMANTICS_VERSION && mayBeLegacy && message === undefined) return RULES_2
-  return semantics <= 3 ? RULES_3 : CURRENT_RULES
+  if (semantics <= 3) return RULES_3
+  return semantics === 4 ? RULES_4 : CURRENT_RULES
 }
 
 /** Whether a voter that is short of memory may ask for the next checkpoint. */
@@ -86,8 +87,7 @@ const RULES_3: ExecutionRules = {
   sentBytesMax: Infinity,
 }
 
-/** The rules of `SEMANTICS_VERSION`, and of the modes in which one replica executes a command. */
-export const CURRENT_RULES: ExecutionRules = {
+const RULES_4: ExecutionRules = {
   ...RULES_3,
   repeatsWithDefaults: true,
   backlogRefusesRepetitions: false,
@@ -98,6 +98,11 @@ export const CURRENT_RULES: ExecutionRules = {
   storesInstances: true,
   listsSchemaIssues: true,
   sentBytesMax: 64 * 1024 * 1024,
+}
+
+/** The rules of `SEMANTICS_VERSION`, and of the modes in which one replica executes a command. */
+export const CURRENT_RULES: ExecutionRules = {
+  ...RULES_4,
 }
 
 /**
@@ -139,7 +144,8 @@ export interface WorkflowRules {
 }
 
 export function workflowRulesOf(semantics: number): WorkflowRules {
-  return semantics <= 3 ? WORKFLOW_RULES_3 : CURRENT_WORKFLOW_RULES
+  if (semantics <= 3) return WORKFLOW_RULES_3
+  return semantics === 4 ? WORKFLOW_RULES_4 : CURRENT_WORKFLOW_RULES
 }
 
 const WORKFLOW_RULES_3: WorkflowRules = {
@@ -157,7 +163,8 @@ const WORKFLOW_RULES_3: WorkflowRules = {
   heedsCancelledParts: false,
   refusesWritingConditions: false,
 }
-export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
+
+const WORKFLOW_RULES_4: WorkflowRules = {
   version: 4,
   hasAmbient: true,
   failsOnOverflow: true,
@@ -171,6 +178,11 @@ export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
   repeatsCancellations: true,
   heedsCancelledParts: true,
   refusesWritingConditions: true,
+}
+
+export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
+  ...WORKFLOW_RULES_4,
+  version: 5,
 }
 
 /** Whether the operator can import and edit actors. */

@@ -124,7 +124,7 @@ export function describeBuildDifferences(from: Build, to: Build): ReadonlyArray<
  * state. The version is part of every build's identity. `execution-rules.ts` in the actor package lists the
  * differences between versions.
  */
-export const SEMANTICS_VERSION = 4
+export const SEMANTICS_VERSION = 5
 
 /**
  * The version of the execution rules that replicas use for a log that does not record a version. Logs written
