@@ -1,4 +1,4 @@
-import type { Mode } from "@lockstep/core"
+import type { Mode, ValueClasses } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { ContextParameterClassification } from "./context-parameter.ts"
 import type { Migration } from "./migration.ts"
@@ -17,6 +17,7 @@ export interface ActorDefinition {
   readonly onError: "keep" | "rollback"
   readonly idempotencyKeys: "per-caller" | "shared"
   readonly messaging: boolean
+  readonly values: ValueClasses
   /** How long an actor lives after its last command. Undefined if it does not expire. */
   readonly expiresAfterMs: number | undefined
   /**

@@ -31,7 +31,7 @@ export function decodeActorAddingMissingFields(
       `set the class's version to ${version + 1}, and add a migration that converts version ${version} state to the new fields`,
     )
   for (const name of missing) Reflect.set(actor, name, Reflect.get(fresh, name))
-  const completed = encodeActorRow(version, { actor, answers })
+  const completed = encodeActorRow(version, { actor, answers }, definition.values.wire)
   return { actor, answers, row: completed instanceof Unsupported ? row : completed }
 }
 

@@ -14,6 +14,7 @@ import { findUnserializableClassName } from "./rehydrate.ts"
 import { encodedStateOf } from "./row.ts"
 import { asWorkflow, checkWorkflow } from "./workflow/workflow-method.ts"
 import { constructActor } from "./user-code.ts"
+import { readValueClasses } from "./values.ts"
 
 /**
  * A class is not a valid actor class, or the group cannot host it. Thrown when the class is first hosted or
@@ -62,7 +63,11 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     definitions.set(actorClass, declared)
     return declared
   }
+  const fail = (problem: string, remedy: string): never => {
+    throw new DefinitionError({ actorClass: actorClass.name, problem, remedy })
+  }
   const options = readOptions(actorClass)
+  const values = readValueClasses(options.name, options.values, fail)
   const { members, helpers } = readMethods(actorClass, options)
   const definition: ActorDefinition = Object.freeze({
     type: options.name,
@@ -70,9 +75,8 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     mode: options.mode,
     ...(options.group !== undefined && { group: options.group }),
     actorClass,
-    migrations: readMigrations(options.migrations, options.version, (problem, remedy) => {
-      throw new DefinitionError({ actorClass: actorClass.name, problem, remedy })
-    }),
+    migrations: readMigrations(options.migrations, options.version, fail),
+    values,
     onError: options.onError ?? "keep",
     idempotencyKeys: options.idempotencyKeys ?? "per-caller",
     ...readMessaging(actorClass, options),
@@ -84,7 +88,7 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     helpers,
   })
   const state = crdtAdapterOf(options.mode)
-  if (state === undefined) checkFieldsArePlainData(actorClass)
+  if (state === undefined) checkFieldsArePlainData(definition)
   else state.checkFields(definition)
   definitions.set(actorClass, definition)
   return definition
@@ -403,21 +407,26 @@ const PRIMITIVES: ReadonlyMap<unknown, string> = new Map<unknown, string>([
  * data. Both instances must have equal state and must not share any object. Throws {@link DefinitionError} if
  * a check fails, or if the instances are frozen or sealed.
  */
-export function checkFieldsArePlainData(actorClass: ActorClass): void {
+export function checkFieldsArePlainData({ actorClass, values }: ActorDefinition): void {
   const fail = (problem: string, remedy: string, cause?: unknown): never => {
     throw new DefinitionError({ actorClass: actorClass.name, problem, remedy, cause })
   }
   const instance = newActor(actorClass)
+  if (!Object.isExtensible(instance))
+    fail(
+      "instances of the class are frozen or sealed",
+      "Do not call Object.freeze() or Object.seal() on an actor: Lockstep must overwrite the actor's fields to restore saved state",
+    )
   try {
     const visited = new Set<object>()
-    const state = encodeState(instance, "state", visited)
+    const state = encodeState(instance, values.wire, { visited })
     const second = newActor(actorClass)
-    if (!state.equals(encodeState(second, "state")))
+    if (!state.equals(encodeState(second, values.wire)))
       fail(
         "two new instances of the class have different initial state, but every replica must construct the same state",
         "Give every field a constant initial value. Set values that vary, such as times or random ids, in a command",
       )
-    const shared = encodedStateOf(second, visited)
+    const shared = encodedStateOf(second, values.wire, { visited })
     if (shared instanceof Unsupported)
       fail(
         `all instances share the object at ${shared.path}, so a change to one actor would also change the other actors`,
@@ -427,15 +436,10 @@ export function checkFieldsArePlainData(actorClass: ActorClass): void {
     if (!(cause instanceof Unsupported)) throw cause
     fail(
       `${cause.path} ${cause.reason}`,
-      "State may contain only null, booleans, numbers, bigints, strings, Uint8Array, Date, arrays, Map, Set and plain objects",
+      "A field may hold primitives, plain objects, arrays, Map, Set, Date, Uint8Array, Buffer and the classes in `values`",
       cause,
     )
   }
-  if (!Object.isExtensible(instance))
-    fail(
-      "instances of the class are frozen or sealed",
-      "Do not call Object.freeze() or Object.seal() on an actor: Lockstep must overwrite the actor's fields to restore saved state",
-    )
 }
 
 /** Constructs an instance of the class. Throws {@link DefinitionError} if the constructor throws. */

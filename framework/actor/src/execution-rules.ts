@@ -1,4 +1,4 @@
-import { LEGACY_SEMANTICS_VERSION } from "@lockstep/core"
+import { LEGACY_SEMANTICS_VERSION, LEGACY_FORM, type ValueForm } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import { type ReceivedMessage } from "./messaging.ts"
 
@@ -7,6 +7,8 @@ import { type ReceivedMessage } from "./messaging.ts"
  * the build that is active at that entry, so every version stays in use for as long as a log may hold it.
  */
 export interface ExecutionRules {
+  /** Whether fields, arguments and results are kept exactly, and a call that leaves anything but data is undone. */
+  readonly keepsValues: boolean
   /** Whether replicas apply a method's schemas. If not, they only count the arguments. */
   readonly validatesArguments: boolean
   /** Whether an outcome can say that the call was forbidden or rolled back. */
@@ -40,12 +42,21 @@ export interface ExecutionRules {
 /** Returns the rules of a call at an entry of version `semantics`. Messages have never run under version 2. */
 export function executionRulesOf(
   semantics: number,
-  { mayBeLegacy }: ActorDefinition,
+  { mayBeLegacy, values }: ActorDefinition,
   message: ReceivedMessage | undefined,
 ): ExecutionRules {
+  if (values.isDeclared) return CURRENT_RULES // earlier versions do not have the option
   if (semantics <= LEGACY_SEMANTICS_VERSION && mayBeLegacy && message === undefined) return RULES_2
   if (semantics <= 3) return RULES_3
   return semantics === 4 ? RULES_4 : CURRENT_RULES
+}
+
+/** Returns the form in which a class's fields, arguments and results are encoded under these rules. */
+export function valueFormOf(
+  { values }: ActorDefinition,
+  rules: Pick<ExecutionRules, "keepsValues">,
+): ValueForm {
+  return rules.keepsValues ? values.wire : LEGACY_FORM
 }
 
 /** Whether a voter that is short of memory may ask for the next checkpoint. */
@@ -54,6 +65,7 @@ export function checkpointsEarlyUnder(semantics: number): boolean {
 }
 
 const RULES_2: ExecutionRules = {
+  keepsValues: false,
   validatesArguments: false,
   hasDetailedOutcomes: false,
   anyCallCreatesActor: true,
@@ -71,6 +83,7 @@ const RULES_2: ExecutionRules = {
 }
 
 const RULES_3: ExecutionRules = {
+  keepsValues: false,
   validatesArguments: true,
   hasDetailedOutcomes: true,
   anyCallCreatesActor: false,
@@ -103,6 +116,7 @@ const RULES_4: ExecutionRules = {
 /** The rules of `SEMANTICS_VERSION`, and of the modes in which one replica executes a command. */
 export const CURRENT_RULES: ExecutionRules = {
   ...RULES_4,
+  keepsValues: true,
 }
 
 /**

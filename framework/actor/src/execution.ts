@@ -39,6 +39,8 @@ export interface ExecutionRequest {
    * then refused.
    */
   readonly outdated?: ReadonlyArray<string> | undefined
+  /** The replicas that read only the legacy form of values. While there are any, nothing is stored in another. */
+  readonly legacyReaders?: ReadonlyArray<string> | undefined
   /** If true, stored outcomes omit the mark of `markError`, because an old primary would send it to old clients. */
   readonly storesUnmarkedErrors?: boolean | undefined
   /** The classes whose backlog is full, each with the detail of the refusal that callers' commands get. */

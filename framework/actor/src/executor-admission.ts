@@ -108,7 +108,7 @@ function answerOperator(job: Job, index: number, loaded: LoadedActor): void {
   const { callers, state, observer } = job.parts.options
   const { args } = execution.commands[index] as CommandToExecute // the caller checked the index
   const exists = state !== undefined || loaded.row !== undefined || loaded.isWritten
-  const call = { args: new ByteReader(args), client: execution.client, callers }
+  const call = { args: new ByteReader(args), client: execution.client, callers, form: loaded.form }
   const answer = answerOperatorCall(definition, call, () => (exists ? loaded.instance : undefined))
   if (answer instanceof Refusal) return outcomes.refused(answer.reason, answer.detail)
   const { result, write } = answer
@@ -121,7 +121,7 @@ function answerOperator(job: Job, index: number, loaded: LoadedActor): void {
 
 /** Takes a savepoint if the call may have to be undone. */
 function savepointFor(
-  { parts: { overflowing }, savepoints }: Job,
+  { parts: { undone }, savepoints }: Job,
   loaded: LoadedActor,
   member: ActorMethod,
   backlog: string | undefined,
@@ -129,8 +129,7 @@ function savepointFor(
   const { definition } = loaded
   const mayRollBack =
     (definition.onError === "rollback" || backlog !== undefined) && member.kind === "command"
-  if (mayRollBack || (overflowing.size > 0 && overflowing.has(member)))
-    return loaded.takeSavepoint(savepoints)
+  if (mayRollBack || (undone.size > 0 && undone.has(member))) return loaded.takeSavepoint(savepoints)
   // An overflow must not undo an asynchronous command, which is too likely to have done I/O for a repetition.
   return loaded.firstAsync === undefined ? undefined : savepoints.takeIfCheap(definition, loaded.instance)
 }

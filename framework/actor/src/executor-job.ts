@@ -18,8 +18,8 @@ export interface ExecutorParts extends ActorSurroundings {
   readonly admission: Admission
   /** The methods that have returned a promise, whether or not they are declared `async`. */
   readonly returningPromises: Set<ActorMethod>
-  /** The methods that have overflowed the stack. Each of their calls gets a savepoint. */
-  readonly overflowing: Set<ActorMethod>
+  /** The methods that have overflowed the stack, or left something other than data. Each of their calls gets a savepoint. */
+  readonly undone: Set<ActorMethod>
 }
 
 /** An actor of a request, or the reason why it is not loaded. */
@@ -98,7 +98,7 @@ export class Job {
       const executed = commands.flatMap((one, i) =>
         one.actor === actor && i < index && this.outcomes.hasRun(i) ? i : [],
       )
-      for (const i of executed) this.#undo(i, UNDONE_BY_OVERFLOW)
+      for (const i of executed) this.#undo(i, UNDONE_BY_LATER_CALL)
       if ((loaded.firstAsync ?? index) >= index) this.#repeats = [...executed, ...(this.#repeats ?? [])]
     }
     loaded.reload()
@@ -169,7 +169,7 @@ export class Job {
 }
 
 const POSTPONED: JobActor = { _tag: "Postponed" }
-const UNDONE_BY_OVERFLOW = new Refusal(
+const UNDONE_BY_LATER_CALL = new Refusal(
   "StateUnsupported",
-  "a later call in the same request batch overflowed the stack, so the batch's commands on this actor were rolled back. Call again",
+  "a later call in the same request batch overflowed the stack or stored something that is not data, so the batch's commands on this actor were rolled back. Call again",
 )

@@ -108,6 +108,22 @@ export const determinismGuard = {
     }
   },
 
+  /** Guards `run` apart from any command that is running. Throws its first violation, even if it has caught that. */
+  isolated<Result>(where: DescribeCommand, sources: Ambient, run: () => Result): Result {
+    const [outerAmbient, outerViolation] = [ambient, violation]
+    try {
+      return this.suspended(() => {
+        this.enter(where, sources)
+        const result = this.silently(run)
+        if (violation !== undefined) throw violation
+        return result
+      })
+    } finally {
+      ambient = outerAmbient
+      violation = outerViolation
+    }
+  },
+
   /** Stops guarding a command that will never return, whichever copy of the framework runs it. */
   abandon(): void {
     for (const exchange of copies) exchange(undefined)

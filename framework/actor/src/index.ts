@@ -33,6 +33,7 @@ export { type Duration, millisecondsOf } from "./duration.ts"
 export {
   checkpointsEarlyUnder,
   CURRENT_RULES,
+  valueFormOf,
   splitsUnder,
   votesOnStuckCalls,
   type WorkflowRules,

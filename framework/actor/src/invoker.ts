@@ -1,4 +1,11 @@
-import { type ByteWriter, Unsupported, writeRefusedOutcome, readerOf } from "@lockstep/core"
+import {
+  type ByteWriter,
+  Unsupported,
+  writeRefusedOutcome,
+  readerOf,
+  isStackOverflow,
+  copyState,
+} from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import { readArguments, needsContextArgument } from "./argument-bytes.ts"
 import type { ActorKeyAndArguments } from "./call.ts"
@@ -17,7 +24,8 @@ import {
 import { ignoreRejection, isThenable } from "./promise.ts"
 import { callMethod } from "./rehydrate.ts"
 import type { ResidentActor } from "./resident-actor.ts"
-import { actorFromState, encodedStateOf } from "./row.ts"
+import { valueFormOf } from "./execution-rules.ts"
+import { actorFromFields } from "./row.ts"
 import { type Admission, type CalledMethod } from "./admission.ts"
 import {
   kindOfCall,
@@ -27,7 +35,6 @@ import {
   type UserCodeSite,
   mayRunCode,
 } from "./user-code.ts"
-import { isStackOverflow } from "./stack-overflow.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -259,7 +266,7 @@ const NONE: ReadonlyArray<never> = []
  * promise. The command's pending asynchronous code refers only to the old instance, and therefore cannot
  * change the actor's state later.
  */
-function detach({ definition }: CalledMethod, resident: ResidentActor): void {
-  const state = encodedStateOf(resident.actor)
-  if (!(state instanceof Unsupported)) resident.actor = actorFromState(definition, state)
+function detach({ definition, rules }: CalledMethod, resident: ResidentActor): void {
+  const copy = copyState(resident.actor, valueFormOf(definition, rules))
+  if (!(copy instanceof Unsupported)) resident.actor = actorFromFields(definition, copy.fields)
 }

@@ -1,4 +1,13 @@
-import { backloggedRefusalFor, encodeState, invariant, Unsupported } from "@lockstep/core"
+import {
+  backloggedRefusalFor,
+  invariant,
+  Unsupported,
+  copyState,
+  type LargeFieldMarks,
+  LEGACY_FORM,
+  type ValueForm,
+  type StateReport,
+} from "@lockstep/core"
 import { isDeleting } from "./action-context.ts"
 import type { ActorCache, CachedActor } from "./actor-cache.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
@@ -11,7 +20,15 @@ import { IdempotencyCache, type IdempotentCall } from "./idempotency.ts"
 import type { Action } from "./messaging.ts"
 import { WrongBuild } from "./migration.ts"
 import { STATE_METHOD } from "./operator-call.ts"
-import { copyOfFields, currentFieldsOf, encodeActorRow, encodedStateOf, FrozenActor } from "./row.ts"
+import { checkKeptState } from "./kept-state.ts"
+import {
+  actorFromState,
+  currentFieldsOf,
+  encodeActorRow,
+  encodedStateOf,
+  FrozenActor,
+  hasState,
+} from "./row.ts"
 import type { RestoreActor, Savepoints } from "./savepoints.ts"
 import {
   constructActor,
@@ -42,10 +59,14 @@ type Phase =
   | "finished"
 
 /** An actor during one batch of the `Executor`. Loads the instance, keeps or undoes each call, and encodes the result. */
-export class LoadedActor {
+export class LoadedActor implements LargeFieldMarks {
   readonly _tag = "Loaded"
   readonly target: ActorToExecute
   readonly definition: ActorDefinition
+  /** The form in which the actor is stored. */
+  readonly form: ValueForm
+  /** Only the encoding at the end of the batch checks these fields. */
+  largeFields: LargeFieldMarks["largeFields"]
   /** The index after the actor's last command in the batch. */
   end = 0
   /**
@@ -57,6 +78,8 @@ export class LoadedActor {
   readonly #execution: ExecutionRequest
   #phase: Phase = "unused"
   #instance: object
+  /** False if the instance differs from its new row, and so must not be cached. */
+  #isExact = true
   #row: Uint8Array | undefined
   #cached: CachedActor | undefined
   /** See {@link CachedActor.fields}. */
@@ -79,6 +102,7 @@ export class LoadedActor {
     this.#execution = execution
     this.target = target
     this.definition = definition
+    this.form = (execution.legacyReaders?.length ?? 0) > 0 ? LEGACY_FORM : definition.values.wire
     this.#instance = this.#load()
   }
 
@@ -117,6 +141,17 @@ export class LoadedActor {
     const row = this.#row
     if (this.#phase !== "unused" || row === undefined || row.length < VIEWED_ROW_BYTES_MIN) return undefined
     return (this.#fields ??= currentFieldsOf(this.definition, row))
+  }
+
+  /** Returns the reason to undo a call that has left something other than data. The CRDT adapters check for themselves. */
+  check(prototype: unknown): Unsupported | undefined {
+    if (this.#around.options.state !== undefined) return undefined
+    const problem = checkKeptState(this.definition, this.#instance, prototype, this)
+    if (problem !== "copy") return problem
+    const state = encodedStateOf(this.#instance, this.definition.values.wire)
+    if (state instanceof Unsupported) return state
+    this.#instance = actorFromState(this.definition, state)
+    return undefined
   }
 
   keepQuery(member: ActorMethod, ranOn: "instance" | "view"): void {
@@ -230,21 +265,31 @@ export class LoadedActor {
     const { row, isWritten } = this
     const hasRun = this.#phase !== "unused"
     const next = row !== undefined && !hasRun && !isWritten ? row : this.#encode()
-    if (next instanceof Unsupported)
+    if (next instanceof Unsupported) {
+      const remedy =
+        this.form === LEGACY_FORM
+          ? `. Or upgrade Lockstep on ${this.#execution.legacyReaders?.join(", ")}`
+          : ""
       return new Refusal(
         "StateUnsupported",
-        `the actor's state cannot be stored, so all commands that this request batch ran on the actor were rolled back: ${next.message}`,
+        `the actor's state cannot be stored, so all commands that this request batch ran on the actor were rolled back: ${next.message}${remedy}`,
       )
+    }
     if (next === undefined) return undefined
     const isChanged = state !== undefined || row === undefined || !isSame(row, next)
     const existed = state !== undefined || (row !== undefined && isOfVersion(row, next))
     const isCommand = this.#execution.kind === "command" && isWritten
-    if (!isCommand && hasRun && isChanged && (existed || this.#differsFromCopy()))
+    if (
+      !isCommand &&
+      hasRun &&
+      isChanged &&
+      (existed ? this.#differsFromRow() : this.#differsFrom(this.#fields))
+    )
       return new Refusal(
         "QueryChangedState",
         "a query changed the actor's state, and the change was rolled back. Use @Command() for a method that changes state",
       )
-    if (state === undefined && this.firstAsync === undefined)
+    if (state === undefined && this.firstAsync === undefined && this.#isExact)
       this.#cache(isChanged ? next : row, isChanged ? this.#renewedFields() : this.#fields)
     return isChanged && isCommand ? next : undefined
   }
@@ -252,8 +297,14 @@ export class LoadedActor {
   #encode(): Uint8Array | Unsupported | undefined {
     const { definition, target, instance: actor, answers } = this
     const { state } = this.#around.options
+    // The legacy form forgets freezing. The row of a query is only compared.
+    const form = this.isWritten ? this.form : definition.values.wire
+    const onEncoded = ({ isExact }: StateReport): void =>
+      void (this.#isExact = isExact && form !== LEGACY_FORM)
     const encode = (): Uint8Array | Unsupported | undefined =>
-      state === undefined ? encodeActorRow(definition.version, { actor, answers }) : state.changesOf(actor)
+      state === undefined
+        ? encodeActorRow(definition.version, { actor, answers }, form, { onEncoded })
+        : state.changesOf(actor)
     if (this.#lastMember === undefined) return encode()
     // A call can leave a value whose encoding never ends, so the watchdog holds it responsible.
     const next = runUserCode(
@@ -264,19 +315,23 @@ export class LoadedActor {
     return next
   }
 
-  /** Whether the instance differs from the copy that queries view. A row of an older version cannot show that. */
-  #differsFromCopy(): boolean {
-    if (this.#fields === undefined) return false
-    const state = encodedStateOf(this.#instance)
-    return state instanceof Unsupported || !isSame(state, encodeState(this.#fields))
+  /** Equal fields have other bytes than their row if a value class has changed its encoding since. */
+  #differsFromRow(): boolean {
+    return this.#row === undefined || this.#differsFrom(currentFieldsOf(this.definition, this.#row))
+  }
+
+  /** A row of an older version cannot show that the instance has changed, but the copy that queries view can. */
+  #differsFrom(fields: object | undefined): boolean {
+    const { wire } = this.definition.values
+    const state = fields && encodedStateOf(fields, wire)
+    return state !== undefined && (state instanceof Unsupported || !hasState(this.#instance, state, wire))
   }
 
   /** Copies a changed actor that queries have viewed, so that the next query need not decode it. */
   #renewedFields(): object | undefined {
     if (this.#fields === undefined || this.#lastMember === undefined) return undefined
-    const site = this.#around.site.of(this.target.type, this.#lastMember, this.target.key, undefined)
-    const copy = runUserCode(site, copyOfFields, this.#instance) // may meet a proxy
-    return UserCodeFailure.is(copy) ? undefined : copy
+    const copy = copyState(this.#instance, this.definition.values.wire)
+    return copy instanceof Unsupported ? undefined : copy.fields
   }
 
   #cache(row: Uint8Array | undefined, fields: object | undefined): void {

@@ -1,4 +1,11 @@
-import { type CanonicalValue, decodeState, encodeState, Unsupported } from "@lockstep/core"
+import {
+  type CanonicalValue,
+  decodeState,
+  encodeState,
+  Unsupported,
+  type ValueClasses,
+  type ValueForm,
+} from "@lockstep/core"
 import { determinismGuard } from "./guard.ts"
 import { constructActor, runUserCode, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
 
@@ -21,6 +28,7 @@ interface VersionedActorClass {
   readonly type: string
   readonly version: number
   readonly actorClass: new () => object
+  readonly values: ValueClasses
   /**
    * The migrations, keyed by the version that each one upgrades from. The keys run from the oldest version
    * that the class can read to `version - 1`.
@@ -96,6 +104,12 @@ export function checkStoredVersionReadable(
     )
 }
 
+export interface MigrationOptions {
+  readonly runs: 1 | 2
+  /** Default: the class's wire form. */
+  readonly form?: ValueForm
+}
+
 /**
  * Migrates a state to the class's current version, one version at a time. With `runs: 2`, each migration runs
  * on two copies and the results must be equal. Throws {@link WrongBuild} for a version that the class cannot
@@ -103,11 +117,17 @@ export function checkStoredVersionReadable(
  */
 export function migrate(
   versions: VersionedActorClass,
-  from: { readonly version: number; readonly state: Uint8Array },
-  options: { readonly runs: 1 | 2 },
+  from: { readonly version: number; readonly fields: object },
+  { runs, form = versions.values.wire }: MigrationOptions,
 ): Buffer | MigrationFailed {
   checkStoredVersionReadable(versions, from.version)
-  let state = from.state
+  let state = encodeMigrated(
+    from.fields,
+    form,
+    (problem, error) =>
+      new MigrationFailed(`${versions.type}: a value class ${problem}`, from.version, error),
+  )
+  if (state instanceof MigrationFailed) return state
   for (const [version, migration] of versions.migrations) {
     if (version < from.version) continue
     const step = `its migration from version ${version} to ${version + 1}`
@@ -121,19 +141,19 @@ export function migrate(
       member: undefined,
       describe: () => `${versions.type}: ${step}`,
     }
-    const next = runMigration(migration, state, site, fail)
+    const next = runMigration(migration, state, form, site, fail)
     if (next instanceof MigrationFailed) return next
-    if (options.runs === 2) {
-      const again = runMigration(migration, state, site, fail)
+    if (runs === 2) {
+      const again = runMigration(migration, state, form, site, fail)
       if (again instanceof MigrationFailed || !again.equals(next))
         return fail("ran twice on equal fields and gave different ones: it depends on something else")
     }
     const isLast = version + 1 === versions.version
-    const complete = isLast ? checkAndOrderFields(next, constructActor(versions), fail) : next
+    const complete = isLast ? checkAndOrderFields(next, constructActor(versions), form, fail) : next
     if (complete instanceof MigrationFailed) return complete
     state = complete
   }
-  return Buffer.from(state)
+  return state
 }
 
 /** Validates a class's `migrations` option and returns the migrations in ascending order. */
@@ -197,18 +217,19 @@ type Fail = (problem: string, error?: unknown) => MigrationFailed
 function runMigration(
   migration: Migration,
   state: Uint8Array,
+  form: ValueForm,
   site: UserCodeSite,
   fail: Fail,
 ): Buffer | MigrationFailed {
-  const fields = decodeState(state)
+  const fields = decodeState(state, form.values)
   const made = runUserCode(site, () => determinismGuard.silently(() => migration(fields)))
-  if (!UserCodeFailure.is(made)) return encodeMigrated(made, fail)
+  if (!UserCodeFailure.is(made)) return encodeMigrated(made, form, fail)
   const { error, violation } = made
   if (violation === undefined) return fail(`threw ${nameOf(error)}`, error)
   return fail(`called ${violation.call}, which differs from replica to replica`, violation)
 }
 
-function encodeMigrated(made: unknown, fail: Fail): Buffer | MigrationFailed {
+function encodeMigrated(made: unknown, form: ValueForm, fail: Fail): Buffer | MigrationFailed {
   try {
     if (made instanceof Promise) {
       void made.catch(() => undefined) // an unhandled rejection would crash
@@ -216,7 +237,8 @@ function encodeMigrated(made: unknown, fail: Fail): Buffer | MigrationFailed {
     }
     if (typeof made !== "object" || made === null || Object.getPrototypeOf(made) !== Object.prototype)
       return fail("returned no plain object of fields")
-    return encodeState(made)
+    // A migration may return frozen fields, as Immer does.
+    return encodeState(Object.isExtensible(made) || form.kind === "legacy" ? made : { ...made }, form)
   } catch (cause) {
     if (cause instanceof Unsupported) return fail(`returned what is no data: ${cause.message}`, cause)
     return fail("returned what cannot be read", cause) // a Proxy threw
@@ -228,8 +250,13 @@ function encodeMigrated(made: unknown, fail: Fail): Buffer | MigrationFailed {
  * `undefined` from a missing field. Returns the state with its fields in the same order as in a new actor, so
  * that migrated and new actors have the same object shape.
  */
-function checkAndOrderFields(state: Buffer, fresh: object, fail: Fail): Buffer | MigrationFailed {
-  const [fields, names] = [decodeState(state), Object.keys(fresh)]
+function checkAndOrderFields(
+  state: Buffer,
+  fresh: object,
+  form: ValueForm,
+  fail: Fail,
+): Buffer | MigrationFailed {
+  const [fields, names] = [decodeState(state, form.values), Object.keys(fresh)]
   const missing = names.find((name) => !Object.hasOwn(fields, name))
   if (missing !== undefined) return fail(`left out the field ${missing}, which each new actor has`)
   const hidden = Object.keys(fields).find(
@@ -239,6 +266,7 @@ function checkAndOrderFields(state: Buffer, fresh: object, fail: Fail): Buffer |
     return fail(`kept the field ${hidden}, which would hide what its class has under that name`)
   return encodeState(
     Object.fromEntries([...names, ...Object.keys(fields)].map((name) => [name, fields[name]])),
+    form,
   )
 }
 

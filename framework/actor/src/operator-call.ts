@@ -7,15 +7,17 @@ import {
   isOperatorClient,
   unlessMalformed,
   Unsupported,
+  NO_VALUES,
+  RESERVED_FIELD,
+  type ValueForm,
 } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import { type ActorDefinition, type ActorMethod, builtInMethod } from "./actor-class.ts"
 import { Refusal } from "./admission.ts"
 import { readArguments } from "./argument-bytes.ts"
 import { type CrdtAdapter, crdtAdapterOf } from "./crdt-adapter.ts"
-import { IdempotencyCache } from "./idempotency.ts"
 import { migrate, MigrationFailed } from "./migration.ts"
-import { actorFromFields, encodedStateOf, FrozenActor } from "./row.ts"
+import { actorFromFields, encodedStateOf, FrozenActor, hasState } from "./row.ts"
 import { constructActor, runConstructor } from "./user-code.ts"
 
 // Replicas vote on the results and the refusal details in this file. Change them only with `SEMANTICS_VERSION`.
@@ -75,6 +77,7 @@ export function answerOperatorCall(
     readonly args: ByteReader
     readonly client: string
     readonly callers: CallerIdentityMode | undefined
+    readonly form: ValueForm
   },
   load: () => object | undefined,
 ): OperatorAnswer | Refusal {
@@ -83,20 +86,24 @@ export function answerOperatorCall(
     return new Refusal("Forbidden", "the group is not signed, so the operator cannot be authenticated")
   const call: unknown = readArguments(STATE_METHOD, from.args)
   if (!isOperatorCall(call)) return invalid("the arguments are malformed")
+  const { form } = from
   const adapter = crdtAdapterOf(definition.mode)
   if (adapter !== undefined && (call[0] === "read" || call[0] === "edit"))
     return invalid("this mode has no compare-and-set")
-  if (call[0] === "read") return read(definition, load(), call.slice(1))
+  if (call[0] === "read") return read(definition, form, load(), call.slice(1))
   const [action, given, version] = call
-  const fields = unlessMalformed(() => decodeState(given))
-  if (fields === undefined) return invalid("the state is malformed")
+  const fields = unlessMalformed(() => decodeState(given, form.values))
+  if (fields === undefined || (form.kind === "legacy" && !hasState(fields, given, form)))
+    return invalid("the state is malformed")
   const actor = action === "check" ? undefined : load()
   try {
     if (adapter !== undefined) return merge(definition, adapter, { actor, fields, action })
-    if (version === 0 || version === definition.version) return write(definition, actor, fields, call)
-    const state = migrated(definition, { version, state: given })
+    if (version === 0 || version === definition.version) return write(definition, form, actor, fields, call)
+    const state = migrated(definition, form, { version, fields })
     if (state instanceof Refusal) return state
-    return action === "check" ? { result: state } : write(definition, actor, decodeState(state), call)
+    return action === "check"
+      ? { result: state }
+      : write(definition, form, actor, decodeState(state, form.values), call)
   } catch (cause) {
     return invalid(cause instanceof Unsupported ? cause.message : "the class's constructor has failed")
   }
@@ -113,14 +120,15 @@ const WRITES: ReadonlySet<unknown> = new Set(["check", "create", "overwrite", "e
 
 function read(
   { version }: ActorDefinition,
+  form: ValueForm,
   actor: object | undefined,
   names: ReadonlyArray<string>,
 ): OperatorAnswer | Refusal {
   if (actor === undefined) return { result: null }
-  const whole = stateOf(actor)
+  const whole = stateOf(actor, form)
   if (whole instanceof Refusal) return whole
   const some = Object.entries(actor).filter(([name]) => names.includes(name))
-  const state = names.length === 0 ? whole : encodeState(Object.fromEntries(some))
+  const state = names.length === 0 ? whole : encodeState(Object.fromEntries(some), form)
   return sizeRefusal(state) ?? { result: { state, version, digest: digest(whole) } }
 }
 
@@ -145,18 +153,20 @@ function merge(
 
 function migrated(
   definition: ActorDefinition,
-  from: { readonly version: number; readonly state: Uint8Array },
+  form: ValueForm,
+  from: { readonly version: number; readonly fields: Fields },
 ): Uint8Array | Refusal {
   if (!definition.migrations.has(from.version))
     return invalid(
       `the class has version ${definition.version}, and no migration from version ${from.version}`,
     )
-  const state = migrate(definition, from, { runs: 1 })
+  const state = migrate(definition, from, { runs: 1, form })
   return state instanceof MigrationFailed ? invalid(state.problem) : (sizeRefusal(state) ?? state)
 }
 
 function write(
   definition: ActorDefinition,
+  form: ValueForm,
   current: object | undefined,
   fields: Fields,
   [action, , version, expected]: Exclude<OperatorCall, readonly ["read", ...ReadonlyArray<string>]>,
@@ -164,7 +174,7 @@ function write(
   const hiding = hidingFieldRefusal(definition, fields)
   if (hiding !== undefined) return hiding
   if (action === "check") return { result: null }
-  const before = current && stateOf(current)
+  const before = current && stateOf(current, form)
   if (action === "edit" && !(before instanceof Uint8Array && digest(before) === expected))
     return { result: "kept" }
   if (before instanceof Refusal && version === 0) return before // only a whole state can replace it
@@ -173,15 +183,15 @@ function write(
     version === 0 ? { ...(current ?? constructActor(definition)), ...fields } : fields,
   )
   if (current === undefined) return { result: "created", write: { actor, isNew: true } }
-  if (before instanceof Uint8Array && before.equals(encodeState(actor))) return { result: "unchanged" }
+  if (before instanceof Uint8Array && before.equals(encodeState(actor, form))) return { result: "unchanged" }
   if (action === "create") return { result: "kept" }
-  const edit = action === "edit" && { edited: changedFieldsOf(current, actor) }
+  const edit = action === "edit" && { edited: changedFieldsOf(current, actor, form) }
   return { result: "changed", write: { actor, isNew: false, ...edit } }
 }
 
 function hidingFieldRefusal({ actorClass }: ActorDefinition, fields: Fields): Refusal | undefined {
   for (const name in fields)
-    if (IdempotencyCache.isField(name) || (name in actorClass.prototype && !(name in Object.prototype)))
+    if (name === RESERVED_FIELD || (name in actorClass.prototype && !(name in Object.prototype)))
       return invalid(`the field ${name} would hide what the class has under that name`)
   return undefined
 }
@@ -191,21 +201,25 @@ function sizeRefusal({ length }: Uint8Array): Refusal | undefined {
   return invalid(`the fields have ${length} bytes, but the limit is ${OPERATOR_STATE_BYTES_MAX}`)
 }
 
-function stateOf(actor: object): Buffer | Refusal {
+function stateOf(actor: object, form: ValueForm): Buffer | Refusal {
   if (actor instanceof FrozenActor) return new Refusal("StateUnsupported", actor.reason)
-  const state = encodedStateOf(actor)
+  const state = encodedStateOf(actor, form)
   return state instanceof Unsupported ? new Refusal("StateUnsupported", state.message) : state
 }
 
 /** Returns the names of the fields in which two states differ. */
-export function changedFieldsOf(before: object, after: object): ReadonlyArray<string> {
+export function changedFieldsOf(
+  before: object,
+  after: object,
+  form: ValueForm = NO_VALUES.wire,
+): ReadonlyArray<string> {
   return Object.keys({ ...before, ...after }).filter(
-    (name) => !bytesOf(before, name).equals(bytesOf(after, name)),
+    (name) => !bytesOf(before, name, form).equals(bytesOf(after, name, form)),
   )
 }
 
-function bytesOf(fields: object, name: string): Buffer {
-  return encodeState(Object.hasOwn(fields, name) ? { value: Reflect.get(fields, name) } : {})
+function bytesOf(fields: object, name: string, form: ValueForm): Buffer {
+  return encodeState(Object.hasOwn(fields, name) ? { value: Reflect.get(fields, name) } : {}, form)
 }
 
 function invalid(detail: string): Refusal {

@@ -4,6 +4,7 @@ import {
   isSuccessOutcome,
   shouldCacheOutcomeForIdempotency,
   withoutErrorMark,
+  isStackOverflow,
 } from "@lockstep/core"
 import { NO_ACTIONS } from "./action-context.ts"
 import { needsContextArgument, readArguments } from "./argument-bytes.ts"
@@ -20,6 +21,7 @@ import { admitCommand, type AdmittedCommand, backlogRefusalAfter } from "./execu
 import { executedCommandOf, SingleReplicaActorContext } from "./executor-context.ts"
 import type { Job } from "./executor-job.ts"
 import { argumentsOf, type IdempotentCall } from "./idempotency.ts"
+import { undoneDetailOf } from "./kept-state.ts"
 import { outlet } from "./logger.ts"
 import { isResultRead } from "./messaging.ts"
 import { type CommandTraceHandle, isObserved } from "./observer.ts"
@@ -27,7 +29,6 @@ import type { OutcomeBuffer } from "./outcome-buffer.ts"
 import { isThenable } from "./promise.ts"
 import { tryReadOnly } from "./read-only-view.ts"
 import { callMethod } from "./rehydrate.ts"
-import { isStackOverflow } from "./stack-overflow.ts"
 import type { FinishTiming } from "./stopwatch.ts"
 import { handlerTraceOf } from "./trace-context.ts"
 import { mayRunCode, runUserCode, type UserCode, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
@@ -75,6 +76,7 @@ class RunningCommand {
   readonly #observation: CommandTraceHandle | undefined
   readonly #context: SingleReplicaActorContext | undefined
   readonly #lap: FinishTiming | undefined
+  readonly #prototype: unknown
   /** The state that a query reads through a read-only view. Undefined if the call runs on the actor itself. */
   #viewed: object | undefined
 
@@ -89,6 +91,7 @@ class RunningCommand {
     this.#job = job
     this.#index = index
     this.#admitted = admitted
+    this.#prototype = Object.getPrototypeOf(loaded.instance)
     this.#observation = observation
     if (needsContextArgument(member, args)) {
       const { target, definition } = loaded
@@ -186,7 +189,6 @@ class RunningCommand {
       const command = executedCommandOf(execution, this.#index, keyed)
       outlet.report(() => parts.options.observer?.threw?.(command, error, this.#observation))
     }
-    if (hasOverflowed) parts.overflowing.add(member)
     this.#settle(hasOverflowed ? "overflowed" : "ended")
   }
 
@@ -205,7 +207,10 @@ class RunningCommand {
       how === "overflowed" ||
       refusal !== undefined ||
       (mayRollBack && loaded.definition.onError === "rollback" && !isSuccessOutcome(outcomes.last))
-    if (isUndone) {
+    const problem = isUndone || this.#viewed !== undefined ? undefined : loaded.check(this.#prototype)
+    if (problem !== undefined) outcomes.refuseLast("StateUnsupported", undoneDetailOf(problem))
+    if (problem !== undefined || how === "overflowed") parts.undone.add(member)
+    if (isUndone || problem !== undefined) {
       if (restore === undefined) this.#job.reload(loaded, this.#index)
       else loaded.undo(restore)
       if (refusal === undefined) outcomes.markUndone()

@@ -211,10 +211,10 @@ describe("an initial state is rejected, with the field and a remedy, when it hol
     cents = 0
   }
   it.each([
-    ["a function", () => 0, /^Holder: state\.field is a function.*\. State may contain only null, booleans/],
-    ["a symbol", Symbol("x"), /^Holder: state\.field is a symbol.*\. State may contain only/],
-    ["an instance of a class", new Money(), /^Holder: state\.field .*Money.*\. State may contain only/],
-    ["a promise", Promise.resolve(), /^Holder: state\.field .*Promise.*\. State may contain only/],
+    ["a function", () => 0, /^Holder: state\.field is a function.*\. A field may hold primitives/],
+    ["a symbol", Symbol("x"), /^Holder: state\.field is a symbol.*\. A field may hold/],
+    ["an instance of a class", new Money(), /^Holder: state\.field .*Money.*\. A field may hold/],
+    ["a promise", Promise.resolve(), /^Holder: state\.field .*Promise.*\. A field may hold/],
     ["one of those, deep inside", new Map([["a", [new Money()]]]), /^Holder: state\.field\.get\("a"\)\[0\] /],
   ])("%s", (_, value, expected) => {
     class Holder extends Callable {
@@ -229,7 +229,7 @@ describe("an initial state is rejected, with the field and a remedy, when it hol
       [hidden] = 1
     }
     expect(definitionErrorOf(asActor(Holder))).toMatch(
-      /^Holder: state.* has a symbol as a key\. State may contain only/,
+      /^Holder: state.* has a symbol as a key.*\. A field may hold/,
     )
   })
 

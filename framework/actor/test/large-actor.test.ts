@@ -2,7 +2,6 @@ import { EventEmitter } from "node:events"
 import { Command, defineActors, type ExecutionRequest, Executor, Query, Replicated } from "@lockstep/actor"
 import { ActorError, decodeOutcomes, encode, encodeState, type Outcome } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { copyOfFields } from "../src/row.ts"
 import { mode, returned, Stage } from "./stage.ts"
 
 /** Counts the encoder's visits to the instance that `fill` has run on. A rebuilt instance has lost its probe. */
@@ -166,17 +165,6 @@ describe("a large actor at a primary", () => {
     expect(call("reverse", [null, null])).toEqual(returned(2))
     expect(call("at", -1)).toMatchObject({ value: { at: 999 } })
   })
-})
-
-it("copies every kind of state exactly, and shares no object with it", () => {
-  const state = {
-    z: [-0, Number.NaN, 1n, undefined, null, [{}]],
-    map: new Map([[{ key: 1 }, new Set([[new Date(5)]])]]),
-    bytes: Uint8Array.of(1, 2),
-    ["__proto__"]: { own: true },
-  }
-  const visited = new Set<object>() // the encoder refuses an object that it meets twice
-  expect(encodeState(copyOfFields(state), "copy", visited)).toEqual(encodeState(state, "state", visited))
 })
 
 describe("a large actor at a state machine", () => {

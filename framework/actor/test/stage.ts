@@ -46,7 +46,7 @@ export class Stage {
 
   /** Returns the changed rows for a checkpoint at `seq`. */
   takeChanges(seq: number): ReadonlyArray<ActorRow> {
-    this.#changes?.mark(seq)
+    this.#changes?.mark(seq, this.semantics)
     return this.#changes?.take() ?? []
   }
 

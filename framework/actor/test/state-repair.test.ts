@@ -51,11 +51,12 @@ class Tree {
   }
 }
 
-describe("in guarded mode, an actor whose state would not survive a restore unchanged", () => {
+describe("under execution rules 4, an actor whose state would not survive a restore unchanged", () => {
   it.each([["fail"], ["sign"]] as const)(
     "is repaired without data loss and then behaves like a restored actor: %s",
     (member) => {
       const stage = new Stage("guarded", Queue)
+      stage.semantics = 4
       stage.noteChanges()
       for (const id of [1, 2, 3]) stage.call(Queue, "add", id)
       expect(stage.call(Queue, member, 2)).toEqual(returned(undefined))
@@ -79,6 +80,7 @@ describe("in guarded mode, an actor whose state would not survive a restore unch
 
   it("is frozen if the repaired state would be exponentially large", () => {
     const stage = new Stage("guarded", Tree)
+    stage.semantics = 4
     stage.noteChanges()
     for (let level = 0; level < 50; level++) stage.call(Tree, "grow")
     expect(stage.takeChanges(1)).toHaveLength(1)

@@ -1,4 +1,4 @@
-import { ActorError, decode, invariant } from "@lockstep/core"
+import { ActorError, decode, invariant, isStackOverflow } from "@lockstep/core"
 import type { ActorDefinition, ActorMethod, WorkflowMethod } from "../actor-class.ts"
 import { Admission } from "../admission.ts"
 import { decodeResult } from "../arguments.ts"
@@ -33,7 +33,6 @@ import { type AsyncScope, currentScope } from "../async-scope.ts"
 import { CURRENT_RULES, CURRENT_WORKFLOW_RULES, type WorkflowRules } from "../execution-rules.ts"
 import type { Ambient } from "../guard.ts"
 import { RandomStream } from "../random-stream.ts"
-import { isStackOverflow } from "../stack-overflow.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 

@@ -1,9 +1,20 @@
 import { runInNewContext } from "node:vm"
-import { NESTING_DEPTH_MAX, decode, decodeState, encode, encodeState, Unsupported } from "@lockstep/core"
+import {
+  NESTING_DEPTH_MAX,
+  decode,
+  decodeState,
+  encode,
+  encodeState,
+  Unsupported,
+  LEGACY_FORM,
+} from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { same, value } from "./value.ts"
 import { runs } from "../runs.ts"
+
+/** The states in this file are those of execution rules 2 to 4. `state.test.ts` has the present form. */
+const encodeLegacyState = (fields: object) => encodeState(fields, LEGACY_FORM)
 
 class Money extends Map<string, number> {}
 class List extends Array<number> {}
@@ -56,10 +67,10 @@ const refusedInState: ReadonlyArray<readonly [string, unknown, string, RegExp]> 
 
 describe("an unsupported value", () => {
   it.for(refused)("is rejected in a value and in a state, with its path: %s", ([, bad, path, reason]) => {
-    const { path: where, reason: why } = refusal(() => encode(bad, "result"))
+    const { path: where, reason: why } = refusal(() => encode(bad, "result", LEGACY_FORM))
     expect([where, why]).toEqual([`result${path}`, expect.stringMatching(reason)])
-    const inState = refusal(() => encodeState({ field: bad }, "Account(alice)"))
-    expect([inState.path, inState.reason]).toEqual([`Account(alice).field${path}`, why])
+    const inState = refusal(() => encodeLegacyState({ field: bad }))
+    expect([inState.path, inState.reason]).toEqual([`state.field${path}`, why])
     expect(inState.message).toBe(`${inState.path} ${inState.reason}`)
   })
 
@@ -67,7 +78,7 @@ describe("an unsupported value", () => {
     "is rejected only in a state, which must survive a restore: %s",
     ([, bad, path, reason]) => {
       expect(() => encode(bad)).not.toThrow()
-      const { path: where, reason: why } = refusal(() => encodeState({ field: bad }))
+      const { path: where, reason: why } = refusal(() => encodeLegacyState({ field: bad }))
       expect([where, why]).toEqual([`state.field${path}`, expect.stringMatching(reason)])
     },
   )
@@ -149,7 +160,7 @@ describe("an arbitrary value", () => {
 
   it("in a state is rejected or restored exactly", () => {
     const law = fc.property(anything, (field) => {
-      const bytes = attempt(() => encodeState({ field }))
+      const bytes = attempt(() => encodeLegacyState({ field }))
       expect(bytes === undefined ? { field } : decodeState(bytes)).toStrictEqual({ field })
     })
     fc.assert(law, { numRuns: runs(3000) })
@@ -171,8 +182,8 @@ describe("nesting depth", () => {
     expect(same(decode(encode(deepest)), deepest)).toBe(true)
     const { reason } = refusal(() => encode(nested(wrap, NESTING_DEPTH_MAX + 1)))
     expect(reason).toBe(`is nested deeper than ${NESTING_DEPTH_MAX} levels, or cyclic`)
-    expect(() => encodeState({ field: nested(wrap, NESTING_DEPTH_MAX - 1) })).not.toThrow()
-    expect(() => encodeState({ field: nested(wrap, NESTING_DEPTH_MAX) })).toThrow(/nested deeper/)
+    expect(() => encodeLegacyState({ field: nested(wrap, NESTING_DEPTH_MAX - 1) })).not.toThrow()
+    expect(() => encodeLegacyState({ field: nested(wrap, NESTING_DEPTH_MAX) })).toThrow(/nested deeper/)
   })
 
   it("is unbounded in a cycle, so cycles are rejected", () => {
@@ -183,7 +194,7 @@ describe("nesting depth", () => {
       `value${".next".repeat(NESTING_DEPTH_MAX)}`,
       expect.stringMatching(/or cyclic/),
     ])
-    expect(refusal(() => encodeState(cycle)).reason).toMatch(/reachable by two paths/)
+    expect(refusal(() => encodeLegacyState(cycle)).reason).toMatch(/reachable by two paths/)
   })
 })
 
@@ -192,7 +203,7 @@ describe("a shared reference", () => {
     const containers = value.filter((part) => typeof part === "object" && part !== null)
     const law = fc.property(containers, (part) => {
       expect(decode(encode([part, part]))).toHaveLength(2)
-      const { path, reason } = refusal(() => encodeState({ a: { part }, b: new Map([["k", part]]) }))
+      const { path, reason } = refusal(() => encodeLegacyState({ a: { part }, b: new Map([["k", part]]) }))
       expect([path, reason]).toEqual(['state.b.get("k")', expect.stringMatching(/reachable by two paths/)])
     })
     fc.assert(law, { numRuns: runs(100) })
@@ -201,20 +212,20 @@ describe("a shared reference", () => {
   it("includes a buffer under two views, which a restore would separate", () => {
     const buffer = new ArrayBuffer(8)
     const [head, tail] = [new Uint8Array(buffer, 0, 4), new Uint8Array(buffer, 4)]
-    expect(refusal(() => encodeState({ head, tail })).path).toBe("state.tail")
-    expect(() => encodeState({ head, tail: tail.slice() })).not.toThrow()
+    expect(refusal(() => encodeLegacyState({ head, tail })).path).toBe("state.tail")
+    expect(() => encodeLegacyState({ head, tail: tail.slice() })).not.toThrow()
   })
 
   it("is tracked per call, so the next state may hold the same object", () => {
     const part = [1]
-    expect(() => encodeState({ part, bad: Symbol("s") })).toThrow(Unsupported)
-    expect(encodeState({ part })).toEqual(encodeState({ part }))
+    expect(() => encodeLegacyState({ part, bad: Symbol("s") })).toThrow(Unsupported)
+    expect(encodeLegacyState({ part })).toEqual(encodeLegacyState({ part }))
   })
 })
 
 describe("an actor that is itself a container", () => {
   it.for([new Money([["CHF", 1]]), new List(1, 2), new Moment(0), new Bits(1)])("is rejected", (actor) => {
-    const { path, reason } = refusal(() => encodeState(actor))
+    const { path, reason } = refusal(() => encodeLegacyState(actor))
     expect([path, reason]).toEqual(["state", expect.stringMatching(/holds more than its fields/)])
   })
 })

@@ -27,7 +27,7 @@ export function checkLastWriteWinsFields(definition: ActorDefinition): void {
         `the field is a CRDT (${value.constructor.name}), but lastWriteWins() requires plain data`,
         "Use conflicts: crdt(), or make the field plain data",
       ])
-  checkFieldsArePlainData(definition.actorClass)
+  checkFieldsArePlainData(definition)
 }
 
 function refuse({ actorClass }: ActorDefinition, member: string, fault: FieldProblem | undefined): void {

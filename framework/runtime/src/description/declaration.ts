@@ -1,3 +1,4 @@
+import { NO_VALUES } from "@lockstep/core"
 import {
   type ActorDefinition,
   type ActorMethod,
@@ -87,6 +88,7 @@ export function declareActor<Instance extends object, ClassMode = unknown>(
     idempotencyKeys: "per-caller",
     expiresAfterMs: undefined,
     mayBeLegacy: false,
+    values: NO_VALUES,
     migrations: new Map(),
     members: new Map(declaration.methods.map((method) => [method.name, memberOf(type, method)])),
     helpers: new Set(),

@@ -1,23 +1,25 @@
+import { copyState, Unsupported } from "@lockstep/core"
 import { type ActorDefinition, callMethod, type ActorMethod } from "@lockstep/actor"
 
 /**
  * Calls an actor method on behalf of a checker's reference model. If the method throws, the actor's state is
- * rolled back, unless the class sets `onError: "keep"`. The rollback restores a simple deep copy, so that the
- * checker shares no rollback code with the replicas under test.
+ * rolled back, unless the class sets `onError: "keep"`. The rollback restores a copy, and so shares
+ * neither the undo log nor the journal with the replicas under test.
  */
 export function callMethodWithRollback(
-  { onError }: ActorDefinition,
+  { onError, values }: ActorDefinition,
   member: ActorMethod,
   actor: object,
   args: Array<unknown>,
 ): unknown {
   if (onError === "keep") return callMethod(member, actor, args)
-  const before = structuredClone({ ...actor })
+  const before = copyState(actor, values.wire)
+  if (before instanceof Unsupported) throw before
   try {
     return callMethod(member, actor, args)
   } catch (error) {
     for (const field of Object.keys(actor)) Reflect.deleteProperty(actor, field)
-    Object.assign(actor, before)
+    Object.assign(actor, before.fields)
     throw error
   }
 }

@@ -40,19 +40,23 @@ import type { SequentialModel } from "./linearizability.ts"
  */
 export function classModel(actorClass: ActorClass | ActorDefinition): SequentialModel<string> {
   const definition = typeof actorClass === "function" ? defineActor(actorClass) : actorClass
+  const { wire, identity } = definition.values
+  const copyOf = (value: unknown): unknown => decode(encode(value, "value", wire), wire)
   return {
-    initial: () => stateTextOf(new definition.actorClass()),
+    initial: () => encodeState(new definition.actorClass(), wire).toString("latin1"),
     step(state, input, output) {
       const [name, ...args] = input as readonly [string, ...ReadonlyArray<unknown>] // the simulator's input format
       const member = definition.members.get(name)
       if (member === undefined) return undefined
       const actor = actorFromState(definition, Buffer.from(state, "latin1"))
-      const argsCopy = decode(encode(args)) as Array<unknown> // a deep copy: the actor may retain it
-      const actual = outputOf(() =>
-        decode(encode(callMethodWithRollback(definition, member, actor, argsCopy))),
+      const argsCopy = copyOf(args) as Array<unknown> // a deep copy: the actor may retain it
+      const actual = outputOf(() => copyOf(callMethodWithRollback(definition, member, actor, argsCopy)))
+      if (
+        output !== undefined &&
+        !encode(actual, "output", identity).equals(encode(output, "output", identity))
       )
-      if (output !== undefined && !encode(actual).equals(encode(output))) return undefined
-      const after = encodedStateOf(actor)
+        return undefined
+      const after = encodedStateOf(actor, wire)
       return after instanceof Unsupported ? state : after.toString("latin1") // replicas undo such a command
     },
     identify: (state) => state,
@@ -66,8 +70,4 @@ function outputOf(run: () => unknown): unknown {
     if (error instanceof ActorError) return { threw: error.code }
     return { threw: error instanceof Error ? error.name : "NonError" }
   }
-}
-
-function stateTextOf(actor: object): string {
-  return encodeState(actor).toString("latin1")
 }

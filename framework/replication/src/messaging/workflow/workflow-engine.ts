@@ -5,6 +5,7 @@ import {
   type Action,
   type CommandObserver,
   copyOfActor,
+  valueFormOf,
   decodeSettled,
   failureOutcome,
   formatRunId,
@@ -463,7 +464,7 @@ export class WorkflowEngine implements WorkflowHooks {
   /** The result copies an actor at most once, so use it only until the next command. */
   #surroundings(commandTrace?: string): RunSurroundings {
     const { actors } = this.#options
-    const { seq, nowMs, observer } = this.#entry
+    const { seq, nowMs, observer, semantics } = this.#entry
     let actor: WatchedActor | undefined
     return {
       outbox: this.#outbox,
@@ -471,13 +472,14 @@ export class WorkflowEngine implements WorkflowHooks {
       voters: this.#options.voters(),
       rules: workflowRulesOf(this.#entry.semantics),
       actorOf({ type, key, member }) {
-        const target = actors.find(type, member)
+        const target = actors.find(type, member, semantics)
         if (typeof target === "string") return undefined
         const current = actor?.current ?? actors.actorOf(target, key, { seq })
         let copy: object | undefined
         return (actor ??= current && {
           current,
-          copy: () => (copy ??= copyOfActor(target.definition, current)),
+          copy: () =>
+            (copy ??= copyOfActor(target.definition, current, valueFormOf(target.definition, target.rules))),
         })
       },
       replay: (run) => replayRun(run, this.#options, workflowRulesOf(this.#entry.semantics)),

@@ -13,6 +13,7 @@ type RecordFeature =
   | "grants"
   | "unclean"
   | "splits"
+  | "values"
 
 /**
  * A process announces its features with these letters, after a `+` at the end of its incarnation id. Earlier
@@ -27,12 +28,13 @@ const LETTERS: Readonly<Record<RecordFeature, string>> = {
   grants: "g",
   unclean: "u",
   splits: "s",
+  values: "v",
 }
 
 /** Returns the incarnation id of a process with these classes. `id` is the process's random id. */
 export function incarnationIdOf(id: string, definitions: ReadonlyMap<string, ActorDefinition>): string {
-  const { deletion, errors, messaging, attempts, deltas, grants, unclean, splits } = LETTERS
-  return `${id}+${deletion}${errors}${usesMessaging(definitions) ? messaging + attempts : ""}${deltas}${grants}${unclean}${splits}`
+  const { deletion, errors, messaging, attempts, deltas, grants, unclean, splits, values } = LETTERS
+  return `${id}+${deletion}${errors}${usesMessaging(definitions) ? messaging + attempts : ""}${deltas}${grants}${unclean}${splits}${values}`
 }
 
 /** Tracks which features the other replicas have announced, so that a primary leaves none of them behind. */

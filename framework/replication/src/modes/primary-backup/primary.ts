@@ -549,6 +549,7 @@ export class Primary {
         kind,
         ...store.ownActors(),
         outdated,
+        legacyReaders: capabilities.lacking("values"),
         storesUnmarkedErrors: capabilities.lacking("errors").length > 0,
       }
       const scope = kind === "command" ? this.messaging?.executionScope() : undefined

@@ -367,7 +367,7 @@ export class CheckpointTracker {
       "a checkpoint is complete before the next one begins",
     )
     this.#actors.removeExpiredTombstones(Number(position.timeNs / 1_000_000n))
-    this.#changes?.mark(position.seq)
+    this.#changes?.mark(position.seq, this.#state.cutover.semantics)
     this.#checkpointer.gather({
       sessions: this.#sessions.takeChanges(),
       split: this.#state.split.takeChange(),

@@ -1,0 +1,67 @@
+import { decode, encode, encodeState, LEGACY_FORM, NESTING_DEPTH_MAX, Unsupported } from "@lockstep/core"
+import type { ActorDefinition } from "./actor-class.ts"
+import {
+  type ActorDecodedFromRow,
+  actorFromFields,
+  actorFromState,
+  encodeActorRow,
+  FrozenActor,
+} from "./row.ts"
+
+// What execution rules 2 to 4 do with a state that their encoder refuses. Replicas of Lockstep 0.2.0 vote on the same
+// entries, so nothing in this file may change.
+
+/**
+ * Returns the instance that a checkpoint stores and keeps in the actor's place. Shared objects are duplicated, keys are
+ * sorted, and each Buffer becomes a Uint8Array. If that does not help, the actor is erased: only a reason remains.
+ */
+export function repairOrErase(definition: ActorDefinition, { actor, answers }: ActorDecodedFromRow): object {
+  const repaired = repair(definition, actor) ?? actor
+  const row = encodeActorRow(definition.version, { actor: repaired, answers }, LEGACY_FORM)
+  return row instanceof Unsupported ? new FrozenActor(row.message) : repaired
+}
+
+function repair(definition: ActorDefinition, actor: object): object | undefined {
+  if (countValues(actor, new Map(), 0) > REPAIRED_VALUES_MAX) return undefined
+  try {
+    const fields = decode(encode({ ...actor }, "value", LEGACY_FORM)) as object // an object was encoded
+    return actorFromState(definition, encodeState(fields, LEGACY_FORM))
+  } catch (cause) {
+    if (cause instanceof Unsupported) return undefined
+    throw cause
+  }
+}
+
+/** Replacing shared objects with copies can double the state's size at each nesting level. */
+const REPAIRED_VALUES_MAX = 1_000_000
+
+/**
+ * Returns the number of values nested in `value`, including itself. An object that is reachable by several
+ * paths counts once for each path. Returns Infinity if the value is cyclic or too deep to encode.
+ */
+function countValues(value: unknown, known: Map<object, number>, depth: number): number {
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return 1
+  const before = known.get(value)
+  if (before !== undefined) return before
+  if (depth > NESTING_DEPTH_MAX) return Number.POSITIVE_INFINITY
+  known.set(value, Number.POSITIVE_INFINITY)
+  let count = 1
+  const inside: Iterable<unknown> =
+    value instanceof Map ? [...value].flat() : value instanceof Set ? value : Object.values(value)
+  for (const each of inside) count += countValues(each, known, depth + 1)
+  known.set(value, count)
+  return count
+}
+
+/** Takes the journal's snapshot of a state. Returns a function that restores the actor, or else erases it. */
+export function cloneOrErase(definition: ActorDefinition, actor: object): () => object {
+  try {
+    const fields = structuredClone({ ...actor })
+    return () => actorFromFields(definition, { ...fields })
+  } catch {
+    return () => new FrozenActor(NO_SNAPSHOT)
+  }
+}
+
+const NO_SNAPSHOT =
+  "a command overflowed the stack, and could not be undone because the state held a value that is not plain data"
