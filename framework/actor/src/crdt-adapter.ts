@@ -1,4 +1,4 @@
-import type { Mode, Unsupported } from "@lockstep/core"
+import type { Mode, Unsupported, ValueClasses } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 
 /**
@@ -9,9 +9,14 @@ export interface CrdtAdapter {
   /**
    * Creates an actor instance from its stored state `row`, which may be encoded or already decoded. Creates a
    * new actor if `row` is undefined. `writer` is the id under which this replica records its CRDT operations.
-   * Throws WrongBuild if this build cannot read the row.
+   * `legacyReaders` is that of the `ExecutionRequest`. Throws WrongBuild if this build cannot read the row.
    */
-  activate(definition: ActorDefinition, row: Uint8Array | object | undefined, writer?: string): object
+  activate(
+    definition: ActorDefinition,
+    row: Uint8Array | object | undefined,
+    writer?: string,
+    legacyReaders?: ReadonlyArray<string>,
+  ): object
   /**
    * Called after each method call on the actor. Detects values that the method read from the actor and then
    * mutated in place, and records those mutations as changes.
@@ -44,7 +49,10 @@ export interface CrdtAdapter {
    * Describes how a field with this initial value is stored: its CRDT type and default value. The
    * descriptions from two builds are compared to detect an incompatible change to the field.
    */
-  describeField?(initial: unknown): {
+  describeField?(
+    initial: unknown,
+    values: ValueClasses,
+  ): {
     readonly type: string
     readonly default?: string
     readonly initial?: string

@@ -143,9 +143,10 @@ export class LoadedActor implements LargeFieldMarks {
     return (this.#fields ??= currentFieldsOf(this.definition, row))
   }
 
-  /** Returns the reason to undo a call that has left something other than data. The CRDT adapters check for themselves. */
+  /** Returns the reason to undo a call that has left something other than data. A CRDT adapter checks its fields. */
   check(prototype: unknown): Unsupported | undefined {
-    if (this.#around.options.state !== undefined) return undefined
+    if (this.#around.options.state !== undefined && Object.getPrototypeOf(this.#instance) === prototype)
+      return undefined
     const problem = checkKeptState(this.definition, this.#instance, prototype, this)
     if (problem !== "copy") return problem
     const state = encodedStateOf(this.#instance, this.definition.values.wire)
@@ -171,9 +172,10 @@ export class LoadedActor implements LargeFieldMarks {
       this.#isDeleted = true
       return
     }
-    const { outdated = [], writer } = this.#execution
+    const { outdated = [] } = this.#execution
     const remains = state.delete?.(this.#instance, outdated)
-    if (remains !== undefined) this.#instance = activateCrdtActor(state, this.definition, remains, writer)
+    if (remains !== undefined)
+      this.#instance = activateCrdtActor(state, this.definition, remains, this.#execution)
   }
 
   /** Stores an outcome under its idempotency key, even if the call has been undone. */
@@ -221,7 +223,7 @@ export class LoadedActor implements LargeFieldMarks {
     const { definition, target } = this
     const { state } = this.#around.options
     if (state !== undefined)
-      return activateCrdtActor(state, definition, target.decoded ?? target.row, this.#execution.writer)
+      return activateCrdtActor(state, definition, target.decoded ?? target.row, this.#execution)
     const row = (this.#row = target.row)
     const cached = (this.#cached = this.#around.cache.get(target.id))
     const left = cached?.row
@@ -267,7 +269,7 @@ export class LoadedActor implements LargeFieldMarks {
     const next = row !== undefined && !hasRun && !isWritten ? row : this.#encode()
     if (next instanceof Unsupported) {
       const remedy =
-        this.form === LEGACY_FORM
+        this.form === LEGACY_FORM && state === undefined
           ? `. Or upgrade Lockstep on ${this.#execution.legacyReaders?.join(", ")}`
           : ""
       return new Refusal(
@@ -367,10 +369,10 @@ function activateCrdtActor(
   state: CrdtAdapter,
   definition: ActorDefinition,
   row: Uint8Array | object | undefined,
-  writer: string | undefined,
+  { writer, legacyReaders }: ExecutionRequest,
 ): object {
   try {
-    return runConstructor(definition.type, () => state.activate(definition, row, writer))
+    return runConstructor(definition.type, () => state.activate(definition, row, writer, legacyReaders))
   } catch (error) {
     return new FrozenActor(
       error instanceof WrongBuild ? error.message : `the actor cannot be loaded: ${String(error)}`,

@@ -1,4 +1,4 @@
-import type { CanonicalValue } from "@lockstep/core"
+import { type CanonicalValue, decode, encode, type ValueClasses } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import { isActorError } from "./outcome.ts"
 import { ignoreRejection, isThenable } from "./promise.ts"
@@ -27,7 +27,7 @@ export function tryReadOnly<Value>(
   readsMax = Number.POSITIVE_INFINITY,
   onRead?: ReadListener,
 ): { readonly value: Value } | undefined {
-  const membrane = new Membrane(readsMax, onRead)
+  const membrane = new Membrane(definition.values, readsMax, onRead)
   const { structuredClone } = globalThis
   globalThis.structuredClone = (value, options) => structuredClone(membrane.unwrap(value), options) // it rejects proxies
   try {
@@ -53,10 +53,12 @@ class Membrane implements ProxyHandler<object> {
   /** For each view that is a copy, a function that tells whether it is unchanged. */
   readonly #checks: Array<() => boolean> = []
   readonly #onRead: ReadListener | undefined
+  readonly #values: ValueClasses
   #readsLeft: number
   #isAborted = false
 
-  constructor(readsMax: number, onRead: ReadListener | undefined) {
+  constructor(values: ValueClasses, readsMax: number, onRead: ReadListener | undefined) {
+    this.#values = values
     this.#onRead = onRead
     this.#readsLeft = readsMax
   }
@@ -131,6 +133,7 @@ class Membrane implements ProxyHandler<object> {
   readonly defineProperty = this.#abort
   readonly deleteProperty = this.#abort
   readonly setPrototypeOf = this.#abort
+  readonly isExtensible = this.#abort // the view of a frozen object is not frozen
   readonly preventExtensions = this.#abort
 
   #wrap<Value>(value: Value): Value
@@ -148,7 +151,7 @@ class Membrane implements ProxyHandler<object> {
     return view
   }
 
-  /** Native code reads dates and bytes, and would reject a proxy. Returns undefined for a container. */
+  /** Dates, bytes and values with #private fields would reject a proxy. Returns undefined for a container. */
   #copyOfLeaf(original: object): object | undefined {
     switch (Object.getPrototypeOf(original)) {
       case Object.prototype:
@@ -157,6 +160,7 @@ class Membrane implements ProxyHandler<object> {
       case Set.prototype:
         return undefined
       case Date.prototype: {
+        if (Reflect.ownKeys(original).length > 0) return this.#abort()
         const copy = new Date(Number(original))
         this.#checks.push(() => Object.is(Number(copy), Number(original)))
         return copy
@@ -167,8 +171,14 @@ class Membrane implements ProxyHandler<object> {
         this.#checks.push(() => Buffer.compare(copy, bytes) === 0)
         return copy
       }
-      default:
-        return this.#abort()
+      default: {
+        if (!this.#values.has(Object.getPrototypeOf(original))) return this.#abort()
+        const { wire } = this.#values
+        const bytes = encode(original, "value", wire)
+        const copy: object = Object(decode(bytes, wire))
+        this.#checks.push(() => encode(copy, "value", wire).equals(bytes))
+        return copy
+      }
     }
   }
 
@@ -208,7 +218,11 @@ const ABORTED = new TypeError("this view of the actor is read-only")
 
 /** A proxy must report a frozen object's own values, so it could not return views of them. */
 function unfrozen(container: object): object {
-  return Object.isExtensible(container) ? container : mapContainer(container, (item) => item)
+  if (Object.isExtensible(container) || container instanceof Map || container instanceof Set) return container
+  const copy = mapContainer(container, (item) => item)
+  return Array.isArray(copy) && Object.keys(container).length !== copy.length
+    ? Object.assign(copy, container)
+    : copy
 }
 
 /** Returns a copy of a container, with `map` applied to its items. Returns any other object unchanged. */

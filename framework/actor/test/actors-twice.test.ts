@@ -125,6 +125,15 @@ const UNSUPPORTED = "the command was undone: state.list["
 const QUERY = "is a query, and changed the actor: make it a command"
 
 describe("a command that runs twice", () => {
+  it.each([
+    [5, { value: "kept" }],
+    [4, { reason: "StateUnsupported", detail: expect.stringContaining(UNSUPPORTED) }],
+  ])("keeps an object twice as execution rules %i say", (semantics, outcome) => {
+    const stage = careless()
+    stage.semantics = semantics
+    expect(stage.call(Careless, "keepsTwice", [1])).toMatchObject(outcome)
+  })
+
   it.each<[why: string, member: string, args: ReadonlyArray<unknown>, reason: string, said: string]>([
     ["it increments a module-level counter", "counted", [], "Nondeterminism", RESULTS],
     ["it keeps a cache in a module", "cached", ["key"], "Nondeterminism", RESULTS],
@@ -134,7 +143,6 @@ describe("a command that runs twice", () => {
     ["its runs leave different field values", "countedInState", [], "Nondeterminism", STATES],
     ["its runs leave different map orders", "orderedInState", ["a"], "Nondeterminism", STATES],
     ["it keeps a function", "keepsFunction", [], "StateUnsupported", UNSUPPORTED],
-    ["it keeps an object twice", "keepsTwice", [[1]], "StateUnsupported", UNSUPPORTED],
     ["it keeps the context", "keepsContext", [], "StateUnsupported", UNSUPPORTED],
     ["it is a query, and changes a field", "changes", [], "QueryChangedState", QUERY],
     ["it is a query, and changes a list", "takes", [], "QueryChangedState", QUERY],

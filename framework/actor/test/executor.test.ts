@@ -45,7 +45,7 @@ class Shelf {
   @Command()
   async spoil(): Promise<void> {
     await Promise.resolve()
-    this.junk = () => undefined
+    this.junk = Array.from({ length: 300 }, () => () => undefined) // only the end of the batch checks so many
   }
 
   @Command()

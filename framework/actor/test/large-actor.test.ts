@@ -1,12 +1,22 @@
 import { EventEmitter } from "node:events"
 import { Command, defineActors, type ExecutionRequest, Executor, Query, Replicated } from "@lockstep/actor"
-import { ActorError, decodeOutcomes, encode, encodeState, type Outcome } from "@lockstep/core"
+import { ActorError, decodeOutcomes, encode, type Outcome, valueClass } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { mode, returned, Stage } from "./stage.ts"
 
 /** Counts the encoder's visits to the instance that `fill` has run on. A rebuilt instance has lost its probe. */
 let visits = 0
-const probe = new Proxy({}, { ownKeys: () => (visits++, []) })
+class Probe {
+  isProbe = true
+}
+const probe = new Probe()
+const values = [
+  valueClass(Probe, {
+    name: "Probe",
+    encode: (one) => void (one === probe && visits++),
+    decode: () => new Probe(),
+  }),
+]
 
 const resolved = Promise.resolve()
 const emitter = new EventEmitter().setMaxListeners(0)
@@ -16,7 +26,7 @@ const LATER = {
   timer: (work: () => void) => setImmediate(work),
 }
 
-@Replicated({ name: "Room", version: 1, mode, onError: "rollback" })
+@Replicated({ name: "Room", version: 1, mode, values, onError: "rollback" })
 class Room {
   items: Array<object> = []
 

@@ -20,6 +20,7 @@ import {
   encode,
   encodeState,
   sliceOf,
+  LEGACY_FORM,
 } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { mode } from "./stage.ts"
@@ -162,7 +163,11 @@ describe.each([
 
   it("refuse malformed states, unknown versions and fields that hide something", () => {
     const { operate } = start()
-    const states = [Buffer.of(255), encodeState({ add: 1 }), encodeState({ "lockstep/answers": 1 })]
+    const states = [
+      Buffer.of(255),
+      encodeState({ add: 1 }),
+      encodeState({ "lockstep/answers": 1 }, LEGACY_FORM),
+    ]
     for (const state of states) expect(operate("create", state, 0)).toBe("InvalidArgument")
     expect([operate("create", encodeState({}), 3), operate("read")]).toEqual(["InvalidArgument", null])
   })

@@ -117,8 +117,9 @@ describe("with the default onError, a stack overflow", () => {
     expect(before).toEqual(returned([0, expect.any(Array), expect.any(Boolean)]))
   })
 
-  it("freezes an actor whose earlier state could not be copied", () => {
+  it("freezes an actor whose earlier state could not be copied, under rules 4", () => {
     const stage = new Stage("guarded", Drive)
+    stage.semantics = 4
     stage.call(Drive, "spoil", "function")
     stage.pass(60_000)
     stage.call(Drive, "scan", "")

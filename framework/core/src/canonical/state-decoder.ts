@@ -1,6 +1,15 @@
 import { type ByteReader, Malformed } from "../bytes.ts"
 import { readDate, readEntries, readName, readProperties, readValue } from "./decoder.ts"
-import { Attribute, type CanonicalValue, GeneralFlag, NESTING_DEPTH_MAX, ValueTag } from "./format.ts"
+import {
+  Attribute,
+  type CanonicalValue,
+  defaultAttributesOf,
+  GeneralFlag,
+  hasOrdinaryNames,
+  NESTING_DEPTH_MAX,
+  ValueTag,
+} from "./format.ts"
+import { propertyNamesOfDate } from "./prototypes.ts"
 import type { ValueForm } from "./value-class.ts"
 
 export type Fields = { readonly [field: string]: CanonicalValue }
@@ -31,13 +40,15 @@ export class StateDecoder {
   readonly #read = (reader: ByteReader, form: ValueForm, depth: number): unknown => {
     const tag = reader.buffer[reader.position] ?? 0
     if (tag < ValueTag.Bytes || tag === ValueTag.Value) return readValue(reader, form, 0)
-    if (tag <= ValueTag.Date || tag === ValueTag.Buffer) return this.#add(Object(readValue(reader, form, 0)))
+    if (tag === ValueTag.Bytes || tag === ValueTag.Buffer)
+      return this.#add(Object(readValue(reader, form, 0)))
     reader.byte()
     if (tag === ValueTag.Ref)
       return this.#objects[reader.varint()] ?? raise("a reference precedes its object")
     if (tag === ValueTag.FrozenValue) return this.#frozenValue()
     if (tag === ValueTag.General) return this.#general(reader.byte(), reader.byte(), depth)
     if (depth >= NESTING_DEPTH_MAX) raise(`values nest deeper than ${NESTING_DEPTH_MAX} levels`)
+    if (tag === ValueTag.Date) return this.#add(readDate(reader))
     if (tag === ValueTag.Object) return readProperties(reader, form, depth, this.#add({}), "any", this.#read)
     if (tag !== ValueTag.Array) return this.#contents(this.#add(emptyOf(tag)), depth)
     const count = reader.count()
@@ -61,8 +72,17 @@ export class StateDecoder {
     const read = (level: number): void => {
       if (kind === ValueTag.Date) Date.prototype.setTime.call(object, readDate(reader).getTime())
       this.#contents(object, level)
-      for (let left = reader.count(); left > 0; left--)
-        define(object, readName(reader), reader.byte(), this.#read(reader, this.#form, level + 1))
+      let isOrdinary = flags === 0
+      const names = Array.from({ length: reader.count() }, () => {
+        const [name, attributes] = [readName(reader), reader.byte()]
+        define(object, name, attributes, this.#read(reader, this.#form, level + 1))
+        isOrdinary &&= attributes === defaultAttributesOf(kind, name)
+        return name
+      })
+      const own = kind === ValueTag.Date ? propertyNamesOfDate(object) : Object.getOwnPropertyNames(object)
+      if (own.length !== names.length || own.some((name, i) => name !== names[i]))
+        raise("the keys of an object are not in order, or one is there twice")
+      if (isOrdinary && hasOrdinaryNames(kind, object, names)) raise("an ordinary object is written as one")
       if ((flags & GeneralFlag.Closed) !== 0) Object.preventExtensions(object)
     }
     if (isDeferred) (this.#deferred ??= []).push(() => read(1))
@@ -109,9 +129,9 @@ export function emptyOf(tag: number): object {
 
 function define(object: object, name: string, attributes: number, value: unknown): void {
   const isValid =
-    Array.isArray(object) && name === "length"
-      ? typeof value === "number" && value >>> 0 === value && value >= object.length
-      : !Object.hasOwn(object, name)
+    !Array.isArray(object) ||
+    name !== "length" ||
+    (typeof value === "number" && Object.is(value >>> 0, value))
   const property = {
     value,
     writable: (attributes & Attribute.Writable) !== 0,
@@ -119,7 +139,7 @@ function define(object: object, name: string, attributes: number, value: unknown
     configurable: (attributes & Attribute.Configurable) !== 0,
   }
   if (!isValid || attributes > Attribute.All || !Reflect.defineProperty(object, name, property))
-    raise("a property of an object is invalid, or is there twice")
+    raise("a property of an object is invalid")
 }
 
 function raise(reason: string): never {

@@ -4,7 +4,9 @@ import { type EncoderState, writeString, writeValue } from "./encoder.ts"
 import {
   Attribute,
   attributesOf,
+  defaultAttributesOf,
   GeneralFlag,
+  hasOrdinaryNames,
   NESTING_DEPTH_MAX,
   RESERVED_FIELD,
   ValueTag,
@@ -179,11 +181,7 @@ export class StateWalk implements StateReport {
       (Object.isExtensible(value) ? 0 : GeneralFlag.Closed) |
       (depth < NESTING_DEPTH_MAX ? 0 : GeneralFlag.Deferred) |
       (hasNoPrototype ? GeneralFlag.NoPrototype : 0)
-    const isOrdinary =
-      kind === ValueTag.Array
-        ? names.length === length + 1 && names[length] === "length"
-        : kind === ValueTag.Object || names.length === 0
-    if (flags !== 0 || attributes !== undefined || !isOrdinary)
+    if (flags !== 0 || attributes !== undefined || !hasOrdinaryNames(kind, value, names))
       return this.#general(kind, flags, value, properties, depth)
     writer?.byte(kind)
     if (kind !== ValueTag.Object && kind !== ValueTag.Array) return this.#contents(kind, value, depth)
@@ -348,10 +346,6 @@ const PROTOTYPES: Readonly<Record<number, object>> = {
   [ValueTag.Set]: Set.prototype,
   [ValueTag.Bytes]: Uint8Array.prototype,
   [ValueTag.Buffer]: Buffer.prototype,
-}
-
-function defaultAttributesOf(kind: number, name: string): number {
-  return kind === ValueTag.Array && name === "length" ? Attribute.Writable : Attribute.All
 }
 
 /** Returns a byte array's bytes, even if a subclass or a property hides its getters, or its buffer is detached. */

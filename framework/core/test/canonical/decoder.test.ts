@@ -7,6 +7,7 @@ import {
   encodeState,
   Malformed,
   unlessMalformed,
+  NO_VALUES,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
@@ -18,7 +19,8 @@ import { runs } from "../runs.ts"
 function obeys(bytes: Uint8Array): "accepted" | "malformed" {
   const read = unlessMalformed(() => ({ value: decode(bytes) }))
   if (read === undefined) return "malformed"
-  if (!encode(read.value).equals(bytes)) throw new Error(`${hex(bytes)} is not the one encoding of its value`)
+  if (!encode(read.value, "value", NO_VALUES.wire).equals(bytes))
+    throw new Error(`${hex(bytes)} is not the one encoding of its value`)
   return "accepted"
 }
 
@@ -34,7 +36,7 @@ function stateObeys(bytes: Uint8Array): "accepted" | "malformed" {
 const plausible: fc.Arbitrary<Uint8Array> = fc
   .array(
     fc.oneof(
-      { weight: 4, arbitrary: fc.nat(19).map((tag) => [tag]) },
+      { weight: 4, arbitrary: fc.nat(25).map((tag) => [tag]) },
       { weight: 2, arbitrary: fc.nat(3).map((count) => [count]) },
       { weight: 1, arbitrary: fc.uint8Array({ maxLength: 3 }).map((bytes) => Array.from(bytes)) },
       { weight: 2, arbitrary: value.map((inner) => Array.from(encode(inner))) },
@@ -54,9 +56,9 @@ describe("decoding", () => {
       counts[obeys(Uint8Array.of(first))]++
       for (let second = 0; second < 256; second++) counts[obeys(Uint8Array.of(first, second))]++
     }
-    // 4 constants; 128 each of natural, negative and both bigints; empty string, bytes, array, object, Map
+    // 4 constants; 128 each of natural, negative and both bigints; empty string, bytes, Buffer, array, object, Map
     // and Set.
-    expect(counts.accepted).toBe(4 + 4 * 128 + 6)
+    expect(counts.accepted).toBe(4 + 4 * 128 + 7)
   })
 
   it("accepts only canonical encodings among random bytes", () => {

@@ -1,5 +1,16 @@
 import { deflateRawSync, inflateRawSync } from "node:zlib"
-import { ByteReader, ByteWriter, NESTING_DEPTH_MAX, decodeFrom, encodeInto, Malformed } from "@lockstep/core"
+import {
+  ByteReader,
+  ByteWriter,
+  NESTING_DEPTH_MAX,
+  decodeFrom,
+  encodeInto,
+  Malformed,
+  LEGACY_FORM,
+  unlessMalformed,
+  type ValueForm,
+  ValueTag,
+} from "@lockstep/core"
 import { isNodeKind, NodeKind } from "./node-kind.ts"
 import { nodeKindOf, type NodeName, nodeName } from "./map-node.ts"
 
@@ -79,13 +90,20 @@ function writeChanges(writer: ByteWriter, changes: NodeChanges): void {
 }
 
 /** Decodes the output of {@link encodeChanges}. Throws {@link Malformed}. */
-export function decodeChanges(bytes: Uint8Array): NodeChanges {
+export function decodeChanges(bytes: Uint8Array, form?: ValueForm): NodeChanges {
   const plain = bytes[0] === 0 ? inflated(bytes) : bytes
   const reader = new ByteReader(plain)
   if (plain.length <= SHARED_TEXT_BYTES_MAX) reader.enableStringSlicing()
-  const changes = readChanges(reader, 0)
+  const changes = readChanges(reader, 0, form)
   reader.end()
   return changes
+}
+
+/** Whether Lockstep 0.2.0 can decode these changes. */
+export function areLegacyChanges(bytes: Uint8Array): boolean {
+  const mayHaveNewTag =
+    bytes[0] === 0 || bytes.some((byte) => byte >= ValueTag.Ordered && byte <= ValueTag.Value)
+  return !mayHaveNewTag || unlessMalformed(() => decodeChanges(bytes, LEGACY_FORM)) !== undefined
 }
 
 /**
@@ -94,13 +112,17 @@ export function decodeChanges(bytes: Uint8Array): NodeChanges {
  */
 const SHARED_TEXT_BYTES_MAX = 256
 
-function readChanges(reader: ByteReader, depth: number): ReadonlyArray<readonly [NodeName, NodeChange]> {
+function readChanges(
+  reader: ByteReader,
+  depth: number,
+  form?: ValueForm,
+): ReadonlyArray<readonly [NodeName, NodeChange]> {
   if (depth > NESTING_DEPTH_MAX) throw new Malformed("CRDT maps are nested too deeply")
   const changes: Array<readonly [NodeName, NodeChange]> = []
   let before = ""
   for (let count = reader.count(); count > 0; count--) {
     const head = reader.byte()
-    const name = readName(reader, head & KIND_MASK)
+    const name = readName(reader, head & KIND_MASK, form)
     const [clears, writes] = [(head & CLEARS_BIT) !== 0, (head & WRITES_BIT) !== 0]
     if (name <= before || head > (KIND_MASK | CLEARS_BIT | WRITES_BIT) || !(clears || writes))
       throw new Malformed(
@@ -109,17 +131,17 @@ function readChanges(reader: ByteReader, depth: number): ReadonlyArray<readonly 
     before = name
     if (!writes) changes.push([name, { clears }])
     else if (nodeKindOf(name) === NodeKind.Map) {
-      const inner = readChanges(reader, depth + 1)
+      const inner = readChanges(reader, depth + 1, form)
       if (inner.length === 0) throw new Malformed("invalid CRDT data: an update to a map contains no changes")
       changes.push([name, { clears, inner }])
-    } else changes.push([name, { clears, value: readLeafValue(reader, nodeKindOf(name)) }])
+    } else changes.push([name, { clears, value: readLeafValue(reader, nodeKindOf(name), form) }])
   }
   return changes
 }
 
-function readName(reader: ByteReader, kind: number): NodeName {
+function readName(reader: ByteReader, kind: number, form?: ValueForm): NodeName {
   if (!isNodeKind(kind)) throw new Malformed(`unknown CRDT node kind ${kind}`)
-  return nodeName(kind, readCanonical(reader))
+  return nodeName(kind, readCanonical(reader, form))
 }
 
 export function writeLeafValue(writer: ByteWriter, kind: NodeKind, value: bigint | string): void {
@@ -127,17 +149,17 @@ export function writeLeafValue(writer: ByteWriter, kind: NodeKind, value: bigint
   else if (kind !== NodeKind.Flag) writer.ascii(value)
 }
 
-export function readLeafValue(reader: ByteReader, kind: NodeKind): bigint | string {
+export function readLeafValue(reader: ByteReader, kind: NodeKind, form?: ValueForm): bigint | string {
   if (kind === NodeKind.Flag) return ""
-  if (kind !== NodeKind.Counter) return readCanonical(reader)
+  if (kind !== NodeKind.Counter) return readCanonical(reader, form)
   const value = decodeFrom(reader)
   if (typeof value !== "bigint") throw new Malformed("a counter increment is not an integer")
   return value
 }
 
 /** Validates the next canonical value and returns its bytes as a Latin-1 string. */
-function readCanonical(reader: ByteReader): string {
+function readCanonical(reader: ByteReader, form?: ValueForm): string {
   const start = reader.position
-  decodeFrom(reader)
+  decodeFrom(reader, form)
   return reader.latin1Since(start)
 }

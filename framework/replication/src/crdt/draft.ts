@@ -1,5 +1,6 @@
-import { Unsupported, NESTING_DEPTH_MAX } from "@lockstep/core"
+import { Unsupported, NESTING_DEPTH_MAX, valueClassesOfProcess } from "@lockstep/core"
 import type { NodeChange } from "./change.ts"
+import { ContentCodec } from "./content-codec.ts"
 import { NodeKind } from "./node-kind.ts"
 import type { DottedValue, LeafNode } from "./leaf-node.ts"
 import { nodeKindOf, type CrdtNode, type NodeName, nodeName, MapNode } from "./map-node.ts"
@@ -35,13 +36,20 @@ export class DocumentDraft {
    * Undefined if no savepoint was set.
    */
   undo: Array<() => void> | undefined
+  #codec: ContentCodec | undefined
   #afterCall: Array<(kind: CallKind) => void> | undefined
   #afterBatch: Array<() => void> | undefined
 
-  constructor(places = MapNode.EMPTY, writer?: string, lineage?: object) {
+  constructor(places = MapNode.EMPTY, writer?: string, lineage?: object, codec?: ContentCodec) {
+    this.#codec = codec
     this.places = places
     this.writer = writer
     this.lineage = lineage
+  }
+
+  /** A CRDT outside an actor, as in a unit test, has no class that lists its values. */
+  get codec(): ContentCodec {
+    return (this.#codec ??= new ContentCodec(valueClassesOfProcess()))
   }
 
   get changes(): Map<NodeName, DraftedChange> {
@@ -92,7 +100,7 @@ export class DocumentDraft {
     const undo: Array<() => void> = (this.undo = [])
     return () => {
       for (const step of undo.toReversed()) step()
-      const restored = new DocumentDraft(places, this.writer, this.lineage)
+      const restored = new DocumentDraft(places, this.writer, this.lineage, this.#codec)
       restored.#changes = this.#changes
       this.#changes = undefined
       return restored

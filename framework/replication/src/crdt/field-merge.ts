@@ -1,5 +1,4 @@
 import { Unsupported } from "@lockstep/core"
-import { toByteString } from "./byte-string.ts"
 import { assignCounter, hasIncrements, totalOf } from "./counter-reset.ts"
 import { APPLY_UPDATES_SYMBOL, isCrdt, NODE_REF_SYMBOL } from "./crdt.ts"
 import { hasContent } from "./deletion.ts"
@@ -47,7 +46,7 @@ export class FieldMerge {
   /** Whether a register must be assigned this value. */
   assigns(ref: NodeRef, value: unknown, path: string): boolean {
     const latest = latestAssignmentOf(ref.leaf.all)
-    return latest === undefined || (latest.value !== toByteString(value, path) && this.#replaces())
+    return latest === undefined || (!this.#holds(latest.value, value, path) && this.#replaces())
   }
 
   #into(ref: NodeRef, type: FieldType, value: unknown, path: string): void {
@@ -66,7 +65,7 @@ export class FieldMerge {
         return
       case NodeKind.LastWrite:
         if (value === undefined && ref.isField && ref.node === undefined) return
-        if (this.assigns(ref, value, path)) ref.assign(toByteString(value, path))
+        if (this.assigns(ref, value, path)) ref.assign(this.#draft.codec.encodeValue(value, path))
         return
       case NodeKind.MultiValue:
         // Only concurrent writes can leave several values.
@@ -86,9 +85,14 @@ export class FieldMerge {
   }
 
   #intoMultiValue(ref: NodeRef, values: ReadonlyArray<unknown>, path: string): void {
-    const [text] = values.map((value) => toByteString(value, path))
+    const [text] = values.map((value) => this.#draft.codec.encodeValue(value, path))
     const { all } = ref.leaf
-    if (all.length > 0 && (all.every(({ value }) => value === text) || !this.#replaces())) return
+    if (
+      all.length > 0 &&
+      (all.every(({ value }) => text !== undefined && this.#holds(value, values[0], path)) ||
+        !this.#replaces())
+    )
+      return
     if (text === undefined) ref.clear()
     else ref.assign(text)
   }
@@ -97,11 +101,16 @@ export class FieldMerge {
     const [kind = NodeKind.Flag] = type
     const others = new Set(this.#overwrite ? ref.namesOf(kind) : [])
     for (const [key, value] of entries) {
-      const name = nodeName(kind, toByteString(key, path))
+      const name = nodeName(kind, this.#draft.codec.encodeKey(key, path))
       others.delete(name)
       this.#into(ref.child(name), type, value, `a value of ${path}`)
     }
     for (const name of others) ref.child(name).clear()
+  }
+
+  #holds(stored: bigint | string, value: unknown, path: string): boolean {
+    const { codec } = this.#draft
+    return codec.isEquivalent(codec.decode(String(stored)), value, path)
   }
 
   /** Decides about a place that holds another value. */

@@ -1,3 +1,4 @@
+import { encode, Unsupported } from "@lockstep/core"
 import { type ActorDefinition, checkFieldsArePlainData, DefinitionError, newActor } from "@lockstep/actor"
 import { hasNestedCrdtProperty, isCrdt, NODE_REF_SYMBOL } from "./crdt.ts"
 
@@ -28,6 +29,15 @@ export function checkLastWriteWinsFields(definition: ActorDefinition): void {
         "Use conflicts: crdt(), or make the field plain data",
       ])
   checkFieldsArePlainData(definition)
+  try {
+    encode({ ...newActor(definition.actorClass) }, "state", definition.values.wire)
+  } catch (cause) {
+    if (!(cause instanceof Unsupported)) throw cause
+    refuse(definition, "constructor", [
+      cause.message,
+      "With lastWriteWins(), a field holds what an argument may hold",
+    ])
+  }
 }
 
 function refuse({ actorClass }: ActorDefinition, member: string, fault: FieldProblem | undefined): void {

@@ -1,8 +1,7 @@
 import { Unsupported } from "@lockstep/core"
 import type { NodeRef } from "./draft.ts"
 import type { NodeKind } from "./node-kind.ts"
-import { nodeKeyOf, nodeName } from "./map-node.ts"
-import { toByteString } from "./byte-string.ts"
+import { nodeName } from "./map-node.ts"
 
 /**
  * Returns the elements of an ORSet or the keys of an ORMap (both called keys here). Also schedules a check,
@@ -12,11 +11,11 @@ import { toByteString } from "./byte-string.ts"
  */
 export function readKeysWithMutationCheck(ref: NodeRef, kind: NodeKind): ReadonlyArray<unknown> {
   return ref.namesOf(kind).map((name) => {
-    const key = nodeKeyOf(name)
+    const key = ref.draft.codec.decode(name.slice(1))
     if (typeof key !== "object" || key === null || ref.isStandalone) return key
     ref.draft.afterCall((call) => {
       if (call === "query" || ref.places.get(name) === undefined) return
-      if (ref.places.get(nodeName(kind, toByteString(key, "key"))) === undefined)
+      if (ref.places.get(nodeName(kind, ref.draft.codec.encodeKey(key, "key"))) === undefined)
         throw new Unsupported(
           "an ORSet element or ORMap key",
           "was mutated in place, which is not supported. Remove the old element or key, then add the changed one",

@@ -6,7 +6,6 @@ import {
   isCrdt,
   NODE_REF_SYMBOL,
 } from "./crdt.ts"
-import { toByteString } from "./byte-string.ts"
 import { readKeysWithMutationCheck } from "./keys.ts"
 import { NodeKind } from "./node-kind.ts"
 import { nodeKindOf, type NodeName, nodeName } from "./map-node.ts"
@@ -101,7 +100,7 @@ export class ORMap<K, V extends Crdt> extends Crdt {
   }
 
   #nameOf(key: K): NodeName {
-    return nodeName(this.#kind, toByteString(key, "key"))
+    return nodeName(this.#kind, this[NODE_REF_SYMBOL].draft.codec.encodeKey(key, "key"))
   }
 }
 

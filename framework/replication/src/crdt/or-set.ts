@@ -1,5 +1,5 @@
 import { Crdt, NESTED_NODE_KINDS_SYMBOL, NODE_REF_SYMBOL } from "./crdt.ts"
-import { toByteString } from "./byte-string.ts"
+import type { NodeRef } from "./draft.ts"
 import { readKeysWithMutationCheck } from "./keys.ts"
 import { NodeKind } from "./node-kind.ts"
 import { nodeName } from "./map-node.ts"
@@ -28,17 +28,17 @@ export class ORSet<T> extends Crdt {
 
   /** Adds a copy of `element`. Throws Unsupported if it is not plain data. */
   add(element: T): void {
-    this[NODE_REF_SYMBOL].child(nameOf(element)).assign("")
+    flagOf(this[NODE_REF_SYMBOL], element).assign("")
   }
 
   /** Removes `element`, unless another replica adds it concurrently. */
   remove(element: T): void {
-    this[NODE_REF_SYMBOL].child(nameOf(element)).clear()
+    flagOf(this[NODE_REF_SYMBOL], element).clear()
   }
 
   /** Whether the set contains an element equal to `element`. */
   has(element: T): boolean {
-    return this[NODE_REF_SYMBOL].child(nameOf(element)).node !== undefined
+    return flagOf(this[NODE_REF_SYMBOL], element).node !== undefined
   }
 
   /** Number of elements. */
@@ -56,6 +56,6 @@ export class ORSet<T> extends Crdt {
   }
 }
 
-function nameOf(element: unknown): string {
-  return nodeName(NodeKind.Flag, toByteString(element, "element"))
+function flagOf(set: NodeRef, element: unknown): NodeRef {
+  return set.child(nodeName(NodeKind.Flag, set.draft.codec.encodeKey(element, "element")))
 }

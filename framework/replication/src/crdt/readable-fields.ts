@@ -58,7 +58,9 @@ function valueOf(ref: NodeRef, read?: UpdatesReader): unknown {
       return latest && fromByteString(String(latest.value))
     }
     case NodeKind.MultiValue:
-      return [...new Set(ref.leaf.all.map(({ value }) => String(value)))].toSorted().map(fromByteString)
+      return [...new Set(ref.leaf.all.map(({ value }) => String(value)))]
+        .toSorted()
+        .map((text) => fromByteString(text))
     case NodeKind.Map: {
       const names = ref.places
         .entries()

@@ -3,7 +3,6 @@ import { Crdt, NODE_REF_SYMBOL } from "./crdt.ts"
 import type { NodeRef } from "./draft.ts"
 import { NodeKind } from "./node-kind.ts"
 import { latestAssignmentOf, type LeafNode } from "./leaf-node.ts"
-import { toByteString, fromByteString } from "./byte-string.ts"
 
 /**
  * Last-write-wins register: a CRDT that holds one value. Among concurrent assignments, the latest by the
@@ -25,9 +24,10 @@ export class LWWRegister<T> extends Crdt {
     super(NodeKind.LastWrite)
   }
 
-  /** Stores a copy of `value`. Throws Unsupported if it is not plain data. */
+  /** Stores a copy of `value`. Throws Unsupported if it is not data. */
   set(value: T): void {
-    this[NODE_REF_SYMBOL].assign(toByteString(value, "value"))
+    const ref = this[NODE_REF_SYMBOL]
+    ref.assign(ref.draft.codec.encodeValue(value, "value"))
   }
 
   /**
@@ -63,9 +63,10 @@ export class MVRegister<T> extends Crdt {
     super(NodeKind.MultiValue)
   }
 
-  /** Stores a copy of `value`. Throws Unsupported if it is not plain data. */
+  /** Stores a copy of `value`. Throws Unsupported if it is not data. */
   set(value: T): void {
-    this[NODE_REF_SYMBOL].assign(toByteString(value, "value"))
+    const ref = this[NODE_REF_SYMBOL]
+    ref.assign(ref.draft.codec.encodeValue(value, "value"))
   }
 
   /**
@@ -92,20 +93,20 @@ interface RegisterRead {
 
 function trackRead(ref: NodeRef, texts: ReadonlyArray<string>): RegisterRead {
   const { leaf } = ref
-  const values = texts.map(fromByteString)
+  const { codec } = ref.draft
+  const values = texts.map((text) => codec.decode(text))
   const reading: RegisterRead = { leaf, values }
   if (ref.isStandalone || values.every((value) => typeof value !== "object")) return reading
   ref.draft.afterCall((call) => {
     reading.leaf = undefined
     if (call === "query" || ref.node !== leaf) return // a later `set` or `remove` wins
-    const changed = values.map((value) => toByteString(value, "value")).find((text, i) => text !== texts[i])
-    if (changed === undefined) return
+    if (texts.every((text, i) => codec.isUnchanged(values[i], text, "value"))) return
     if (texts.length > 1)
       throw new Unsupported(
         "a value of an MVRegister that holds several concurrent values",
         "was mutated in place, which is not supported. Call the register's set() method instead",
       )
-    ref.assign(changed)
+    ref.assign(codec.encodeValue(values[0], "value"))
   })
   return reading
 }

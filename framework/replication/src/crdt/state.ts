@@ -2,7 +2,8 @@ import type { ActorDefinition, CrdtAdapter } from "@lockstep/actor"
 import { digest, encode, Unsupported } from "@lockstep/core"
 import { encodeChanges } from "./change.ts"
 import { bindCrdtToDocumentNode, type Crdt, isCrdt, NODE_REF_SYMBOL } from "./crdt.ts"
-import { toByteString, fromByteString } from "./byte-string.ts"
+import { toByteString } from "./byte-string.ts"
+import { ContentCodec } from "./content-codec.ts"
 import { deleteFields, undeletableFieldOf } from "./deletion.ts"
 import { CrdtDocument } from "./document.ts"
 import { type CallKind, DocumentDraft, NodeRef } from "./draft.ts"
@@ -27,8 +28,8 @@ export const crdtFieldsAdapter: CrdtAdapter = {
   checkFields: checkCrdtFields,
   checkStored: checkClassMatchesStoredFields,
   describeField: (initial) => ({ type: fieldTypeName(fieldTypeOf(initial as Crdt)) }), // checkFields has passed
-  activate(definition, row, writer) {
-    const draft = draftOfRow(row, writer)
+  activate(definition, row, writer, legacyReaders) {
+    const draft = draftOfRow(row, new ContentCodec(definition.values, legacyReaders), writer)
     const actor = new definition.actorClass() as Fields // true of any object
     const layout = layoutOf(definition)
     const fields: Fields = {}
@@ -71,13 +72,13 @@ export const crdtFieldsAdapter: CrdtAdapter = {
 export const lastWriteWinsFieldsAdapter: CrdtAdapter = {
   checkFields: checkLastWriteWinsFields,
   // A field that was never assigned is not stored, so existing actors read the running build's default.
-  describeField(value) {
-    const bytes = encode(value)
+  describeField(value, values) {
+    const bytes = encode(value, "value", values.identity)
     const initial = bytes.length <= INITIAL_BYTES_MAX && { initial: bytes.toString("base64") }
     return { type: "plain data", default: digest(bytes), ...initial }
   },
-  activate(definition, row) {
-    const draft = draftOfRow(row)
+  activate(definition, row, _writer, legacyReaders) {
+    const draft = draftOfRow(row, new ContentCodec(definition.values, legacyReaders))
     const actor = new definition.actorClass()
     const fields = new Map<string, TrackedField>()
     for (const name of new Set([...Object.keys(actor), ...storedFieldNames(draft)]))
@@ -92,7 +93,8 @@ export const lastWriteWinsFieldsAdapter: CrdtAdapter = {
     const merge = new FieldMerge(draft, options)
     for (const [name, value] of Object.entries(fields)) {
       if (name === "__proto__") throw new Unsupported(name, "cannot be a field")
-      const isEqual = Object.hasOwn(actor, name) && encode(Reflect.get(actor, name)).equals(encode(value))
+      const isEqual =
+        Object.hasOwn(actor, name) && draft.codec.isEquivalent(Reflect.get(actor, name), value, name)
       if (isEqual && !merge.isNew) continue // also a default that was never written
       if (merge.assigns(fieldRefOf(draft, name), value, name)) Reflect.set(actor, name, value)
     }
@@ -141,11 +143,16 @@ function attachBinding(actor: object, binding: DraftBinding): object {
   return Object.defineProperty(actor, DRAFT_BINDING, { value: binding })
 }
 
-function draftOfRow(row: Uint8Array | object | undefined, writer?: string): DocumentDraft {
+function draftOfRow(
+  row: Uint8Array | object | undefined,
+  codec: ContentCodec,
+  writer?: string,
+): DocumentDraft {
   if (row !== undefined && "changes" in row) return row as DocumentDraft // from a savepoint
-  if (row instanceof Uint8Array) return new DocumentDraft(CrdtDocument.decode(row).fields, writer)
+  if (row instanceof Uint8Array)
+    return new DocumentDraft(CrdtDocument.decode(row).fields, writer, undefined, codec)
   const document = row as CrdtDocument | undefined // decoded by the replica
-  return new DocumentDraft(document?.fields, writer, document?.lineage)
+  return new DocumentDraft(document?.fields, writer, document?.lineage, codec)
 }
 
 function bindingOf(actor: object): DraftBinding {
@@ -232,7 +239,7 @@ function settleFields(actor: object, draft: DocumentDraft, fields: Map<string, T
   for (const name of Object.keys(actor)) {
     if (fields.has(name)) continue
     const ref = fieldRefOf(draft, name)
-    ref.assign(toByteString(Reflect.get(actor, name), `state.${name}`))
+    ref.assign(draft.codec.encodeValue(Reflect.get(actor, name), `state.${name}`))
     fields.set(name, new TrackedField(actor, name, ref))
   }
 }
@@ -277,18 +284,22 @@ class TrackedField {
   }
 
   settle(): void {
-    if (!this.#isAssigned && this.#read === undefined) return
-    const text = toByteString(this.#value, this.#name)
-    if (this.#isAssigned || text !== this.#read) this.#ref.assign(text)
+    const { codec } = this.#ref.draft
+    if (
+      !this.#isAssigned &&
+      (this.#read === undefined || codec.isUnchanged(this.#value, this.#read, this.#name))
+    )
+      return
+    this.#ref.assign((this.#read = codec.encodeValue(this.#value, this.#name)))
     this.#isAssigned = false
-    this.#read = text
   }
 
   #get(): unknown {
     if (this.#isAssigned || this.#read !== undefined) return this.#value
+    const { codec } = this.#ref.draft
     const written = latestAssignmentOf(this.#ref.leaf.all)
-    this.#read = written === undefined ? toByteString(this.#value, this.#name) : String(written.value)
-    if (written !== undefined) this.#value = fromByteString(this.#read)
+    this.#read = written === undefined ? codec.snapshot(this.#value, this.#name) : String(written.value)
+    if (written !== undefined) this.#value = codec.decode(this.#read)
     return this.#value
   }
 }

@@ -9,10 +9,15 @@ export const CounterResetSupport = {
   AllVoters: 2,
 } as const
 
-/** Tracks which peers can read deleted counters, in the modes that merge state. */
+/** A replica that reads every value tag puts this before a text of its heartbeat, where earlier versions ignore it. */
+export const VALUES_MARK = "+"
+
+/** Tracks which peers can read deleted counters and every value tag, in the modes that merge state. */
 export class PeerCapabilities {
   readonly #replica: ReplicaId
   readonly #claims = new Map<ReplicaId, number>()
+  readonly #unmarked = new Set<ReplicaId>()
+  #legacyReaders: ReadonlyArray<ReplicaId> = []
   #roster: Roster
   #outdated: ReadonlyArray<ReplicaId> = []
 
@@ -27,13 +32,24 @@ export class PeerCapabilities {
     return this.#outdated
   }
 
+  /**
+   * The members that are known to read only the legacy form of values. One that has not been heard does not count. If it
+   * runs an earlier version of Lockstep, it rejects what it cannot read, and stays behind until it is upgraded.
+   */
+  get legacyReaders(): ReadonlyArray<ReplicaId> {
+    return this.#legacyReaders
+  }
+
   /** The {@link CounterResetSupport} that this replica announces. */
   get claim(): number {
     return this.#outdated.length === 0 ? CounterResetSupport.AllVoters : CounterResetSupport.Own
   }
 
-  record(peer: ReplicaId, claim: number): void {
-    if (this.#claims.get(peer) === claim) return
+  record(peer: ReplicaId, claim: number, text: string): void {
+    const isUnmarked = !text.startsWith(VALUES_MARK)
+    if (this.#claims.get(peer) === claim && this.#unmarked.has(peer) === isUnmarked) return
+    if (isUnmarked) this.#unmarked.add(peer)
+    else this.#unmarked.delete(peer)
     this.#claims.set(peer, claim)
     if (claim >= CounterResetSupport.AllVoters)
       for (const voter of this.#roster.voters)
@@ -48,6 +64,7 @@ export class PeerCapabilities {
 
   #update(): void {
     const { voters, standbys } = this.#roster
+    this.#legacyReaders = [...voters, ...standbys].filter((peer) => this.#unmarked.has(peer))
     this.#outdated = [...voters, ...standbys].filter((peer) => {
       const claim = this.#claims.get(peer)
       if (claim !== undefined) return claim === CounterResetSupport.None

@@ -30,6 +30,8 @@ export const WireFormatByte = {
   MultiMasterCall: 0x57,
   MultiMasterPeer: 0x4d,
   MultiMasterRecord: 0x4f,
+  /** A record whose changes have value tags that Lockstep 0.2.0 lacks. That version would apply a part of it. */
+  MultiMasterRecordWithValues: 0x50,
   /**
    * Format byte of the journal entry that records a merge of a peer's checkpoint in the multi-master mode.
    * These entries share a journal file with `MultiMasterRecord` entries, so the two format bytes must differ.

@@ -89,7 +89,7 @@ describe("a class under lastWriteWins()", () => {
     expect(definitionErrorOf(lastWriteWins, () => new PNCounter())).toMatch(
       /is a CRDT \(PNCounter\), .*crdt\(\)/,
     )
-    expect(definitionErrorOf(lastWriteWins, () => () => 0)).toMatch(/field is a function: only data/)
+    expect(definitionErrorOf(lastWriteWins, () => () => 0)).toMatch(/field is a function: store only data/)
     expect(definitionErrorOf(lastWriteWins, () => new Map([["a", 1]]))).toBe("none")
   })
 })

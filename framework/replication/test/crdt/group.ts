@@ -1,5 +1,5 @@
 import type { ActorDefinition, CrdtAdapter } from "@lockstep/actor"
-import { ReplicaId } from "@lockstep/core"
+import { ReplicaId, NO_VALUES } from "@lockstep/core"
 import {
   CrdtDocument,
   HybridClock,
@@ -27,7 +27,7 @@ export class Peer<Actor extends object> {
   constructor(name: string, state: CrdtAdapter, actorClass: new () => Actor, life = "a") {
     this.name = WriterId(ReplicaId(name), life)
     this.#state = state
-    this.#definition = { actorClass } as unknown as ActorDefinition // only `actorClass` is read
+    this.#definition = { actorClass, values: NO_VALUES } as unknown as ActorDefinition // nothing else is read
     this.#clock = new HybridClock(this.name)
   }
 

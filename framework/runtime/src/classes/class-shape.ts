@@ -38,7 +38,9 @@ interface FieldShape {
 export function classShapeOf(definition: ActorDefinition): ClassShape {
   const state = crdtStateAdapterOf(definition)
   const fields = Object.entries(newActor(definition.actorClass)).flatMap(([path, value]) =>
-    state === undefined ? plainFields(path, value) : Object.assign({ path }, state.describeField?.(value)),
+    state === undefined
+      ? plainFields(path, value)
+      : Object.assign({ path }, state.describeField?.(value, definition.values)),
   )
   return { type: definition.type, version: definition.version, fields }
 }

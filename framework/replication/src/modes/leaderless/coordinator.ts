@@ -189,6 +189,7 @@ export class Coordinator {
       kind,
       keysOf: job.listed?.keysOf,
       outdated: this.#state.capabilities.outdated,
+      legacyReaders: this.#state.capabilities.legacyReaders,
       ownership: Ownership.of(this.#state.options.partition, this.#state.options),
     }
     this.#state.emit({

@@ -1,5 +1,6 @@
 import { digest, Malformed, ReplicaId, type Roster } from "@lockstep/core"
 import { decode, encode } from "@lockstep/core/codec"
+import { VALUES_MARK } from "../../replica/peer-capabilities.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
 import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
 import { StoreDamaged } from "../../storage/store-damaged.ts"
@@ -199,7 +200,11 @@ export class LeaderlessReplica implements ReplicaProtocol {
     state.peers.recordMessage(from, message)
     switch (message._tag) {
       case "Heartbeat":
-        state.capabilities.record(from, message.ahead.filter((replica) => replica === from).length)
+        state.capabilities.record(
+          from,
+          message.ahead.filter((replica) => replica === from).length,
+          message.run,
+        )
         if (before?.run !== message.run) this.#sendHeartbeat() // a starting peer waits for heartbeats
         // Rows may have moved from the restarted peer's lost disk to a replica that was already compared.
         if (state.isLost && before !== undefined && before.run !== message.run) this.#antiEntropy.restart()
@@ -257,7 +262,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
   #sendHeartbeat(): void {
     const { incarnation, placement, isReady, isFilled, wallMs, nowMs, capabilities, replica } = this.#state
     const heartbeat = {
-      run: incarnation,
+      run: VALUES_MARK + incarnation,
       roster: placement.roster,
       isReady,
       isFilled,

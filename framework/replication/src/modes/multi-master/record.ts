@@ -12,6 +12,7 @@ import {
   varint,
   versionedStruct,
 } from "@lockstep/core/codec"
+import { areLegacyChanges } from "../../crdt/change.ts"
 import { type ChangedRow, changedRowsCodec } from "../../storage/changed-row.ts"
 import type { ChangeCausalMetadata } from "../../crdt/document.ts"
 import { type VersionVector, versionVector, writerId } from "../../crdt/version.ts"
@@ -53,7 +54,7 @@ export interface EncodedRecord {
   readonly bytes: Buffer
 }
 
-const codec = versionedStruct(WireFormatByte.MultiMasterRecord, "record", {
+const FIELDS = {
   dot: struct({ writer: writerId, seq: varint }),
   /**
    * The record's hybrid logical clock timestamp. The writer id of the timestamp is not encoded here, because
@@ -71,15 +72,20 @@ const codec = versionedStruct(WireFormatByte.MultiMasterRecord, "record", {
   settledBelow: varint,
   outcomes: buffer,
   rows: changedRowsCodec,
-})
+}
+const codec = versionedStruct(WireFormatByte.MultiMasterRecord, "record", FIELDS)
+const withValues = versionedStruct(WireFormatByte.MultiMasterRecordWithValues, "record", FIELDS)
 
 export function encodeRecord(record: OperationRecord): Buffer {
-  return encode(codec, record)
+  return encode(record.rows.every((row) => areLegacyChanges(row.bytes)) ? codec : withValues, record)
 }
 
 /** Decodes a record. Throws `Malformed` if the bytes are invalid. */
 export function decodeRecord(encoded: Uint8Array): OperationRecord {
-  const record = decode(codec, encoded)
+  const record = decode(
+    encoded[0] === WireFormatByte.MultiMasterRecordWithValues ? withValues : codec,
+    encoded,
+  )
   const { ms, count } = record.stamp
   return { ...record, stamp: { ms, count, writer: record.dot.writer } }
 }

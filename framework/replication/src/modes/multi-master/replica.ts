@@ -1,5 +1,6 @@
 import { encodeVote, Malformed, ReplicaId, type Roster } from "@lockstep/core"
 import { decode, encode } from "@lockstep/core/codec"
+import { VALUES_MARK } from "../../replica/peer-capabilities.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
 import { HybridClock, type HlcTimestamp } from "../../crdt/clock.ts"
 import { VersionVector, WriterId } from "../../crdt/version.ts"
@@ -281,7 +282,8 @@ export class MultiMasterReplica implements ReplicaProtocol {
     if (message._tag === "Records") this.#handleRecords(from, message)
     else {
       this.#peers.handleSeen(from, message)
-      this.#state.capabilities.record(from, Number(message.heard.get(from) ?? 0))
+      const claim = message.heard.get(from) ?? "0"
+      this.#state.capabilities.record(from, Number(claim), claim)
       this.#erasure?.steps.handleSeen(from, message.seen)
       this.#state.shipments.held(from, message.seen)
       this.#identity.handleSeen(from, message)
@@ -461,7 +463,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
     const [run, seen] = [this.#identity.run, this.#store.durable]
     const heard = new Map(this.#peers.heard).set(
       this.#options.replica,
-      String(this.#state.capabilities.claim),
+      `${VALUES_MARK}${this.#state.capabilities.claim}`,
     )
     const since = this.#executor.dependencyFloor(seen)
     const pending = this.#causalBuffer.received(this.#store.applied).difference(seen)

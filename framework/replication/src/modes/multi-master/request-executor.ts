@@ -294,7 +294,7 @@ export class RequestExecutor {
         const room = store.outcomeBytesMax(batch, kind)
         const listed = ListedKeys.of(prepared, options)
         if (listed !== undefined) store.listKeys(listed)
-        const [keysOf, { outdated }] = [listed?.keysOf, capabilities]
+        const [keysOf, { outdated, legacyReaders }] = [listed?.keysOf, capabilities]
         emit({
           _tag: "Execute",
           execution: {
@@ -309,6 +309,7 @@ export class RequestExecutor {
             writer,
             keysOf,
             outdated,
+            legacyReaders,
             ownership: Ownership.of(options.partition, options),
           },
         })
