@@ -6,7 +6,24 @@ import { median } from "./statistics.ts"
 import type { Scale } from "./scale.ts"
 import type { Row, Table } from "./table.ts"
 
-const SIZES = { counter: 0, "1 MB actor": 10_000 }
+/** The field beside the counter. `share` shrinks the large ones for a quick run. */
+const SIZES: Record<string, (share: number) => unknown> = {
+  counter: () => null,
+  "1 kB record": () => ({
+    customer: { id: "c-10482", name: "Ada Lovelace", email: "ada@example.com" },
+    address: { street: "12 St James's Square", city: "London", zip: "SW1Y 4JH", country: "GB" },
+    placedAt: new Date(1_700_000_000_000),
+    status: "open",
+    lines: Array.from({ length: 10 }, (_, i) => ({
+      sku: `sku-${1000 + i}`,
+      title: "Loose leaf tea, 250 g, in a tin",
+      quantity: i,
+      cents: 1250,
+    })),
+  }),
+  "Map of 1,000": () => new Map(Array.from({ length: 1000 }, (_, i) => [`account ${i}`, i])),
+  "1 MB actor": (share) => Array.from({ length: 10_000 * share }, (_, i) => String(i).padEnd(100)),
+}
 const VARIANTS = {
   plain: {},
   validated: { isValidated: true },
@@ -23,11 +40,12 @@ interface Variant {
 /** Executes a batch, and returns how many of its commands ran. */
 type Engine = (batch: ReadonlyArray<Buffer>) => number
 
-/** Measures the CPU time that rollback and validation add to one command at one replica. */
+/** Measures the CPU time that the check of the fields, rollback and validation add to one command at one replica. */
 export async function measureCommands(scale: Scale): Promise<Table> {
   const [rounds, forMs] = scale === "quick" ? [1, 1] : [5, 500]
   const engines = [
     ["state machine", stateMachineOf, 64],
+    ["state machine, unchecked (rules 4)", (actorClass: ActorClass) => stateMachineOf(actorClass, 4), 64],
     ["primary, single calls", primaryOf, 1],
     ["primary, batches of 64", primaryOf, 64],
   ] as const
@@ -35,11 +53,7 @@ export async function measureCommands(scale: Scale): Promise<Table> {
     Object.entries(SIZES).map(([size, notes]): Row => {
       const cells = Object.entries(VARIANTS).map(([figure, variant]) => ({
         figure,
-        time: timerOf(
-          engineOf(classOf(variant, scale === "quick" ? notes / 100 : notes)),
-          variant,
-          batchSize,
-        ),
+        time: timerOf(engineOf(classOf(variant, notes(scale === "quick" ? 0.01 : 1))), variant, batchSize),
         samples: new Array<number>(),
       }))
       for (let round = 0; round < rounds; round++)
@@ -77,12 +91,11 @@ function timerOf(engine: Engine, { failEvery }: Variant, batchSize: number): (fo
   }
 }
 
-function classOf({ isValidated, onError }: Variant, notes: number): ActorClass {
-  const initial = Array.from({ length: notes }, (_, i) => String(i).padEnd(100))
+function classOf({ isValidated, onError }: Variant, initial: unknown): ActorClass {
   @Replicated({ name: "Counter", version: 1, mode: MODES["state machine"], onError: onError ?? "keep" })
   class Counter {
     value = 0
-    notes = [...initial]
+    notes = Array.isArray(initial) ? [...initial] : structuredClone(initial)
 
     @Command({ args: isValidated === true ? [z.object({ amount: z.int().nonnegative() })] : undefined })
     add({ amount }: { amount: number }): number {
@@ -94,9 +107,9 @@ function classOf({ isValidated, onError }: Variant, notes: number): ActorClass {
   return Counter
 }
 
-function stateMachineOf(actorClass: ActorClass): Engine {
+function stateMachineOf(actorClass: ActorClass, semantics?: number): Engine {
   const actors = new ActorTable({ definitions: defineActors([actorClass]), determinism: "guarded" })
-  const [target, writer] = [actors.find("Counter", "add"), new ByteWriter()]
+  const [target, writer] = [actors.find("Counter", "add", semantics), new ByteWriter()]
   invariant(typeof target !== "string", "the counter is hosted")
   const position = { log: "log", seq: 1, index: 0, nowMs: 0, caller: "c", session: 1, number: 0 }
   return (batch) => {

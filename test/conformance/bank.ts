@@ -14,6 +14,8 @@ export interface BankOptions {
   /** The longest time for which `whilePeersLag` holds messages back. */
   readonly lagMs?: number
   readonly drainMs?: number
+  /** If true, commands run once, as in production, and each batch must decode its actors again. */
+  readonly reloads?: boolean
 }
 
 /** Test fixture: replicas that host wallets in one mode, and a client. */
@@ -43,8 +45,11 @@ export class Bank {
   }
 
   async open(): Promise<void> {
-    const { drainMs } = this.#options
-    const hosting = drainMs === undefined ? {} : { drainMs }
+    const { drainMs, reloads } = this.#options
+    const hosting = {
+      ...(drainMs !== undefined && { drainMs }),
+      ...(reloads === true && ({ determinism: "guarded", actorBytesMax: 0 } as const)),
+    }
     const group = this.#stack.use(await HostGroup.start([this.actor], { hosting }))
     this.#opened = { group, client: this.#stack.use(await group.connect()) }
   }

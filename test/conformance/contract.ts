@@ -1,11 +1,12 @@
 import type { ReplicationMode } from "@lockstep/replication"
 import { afterAll, beforeAll, describe, it, vi } from "vitest"
-import { Bank, type Register } from "./bank.ts"
+import { Bank, type BankOptions, type Register } from "./bank.ts"
 import { isAtomic } from "./guarantees/atomic-commands.ts"
 import { staysAvailable } from "./guarantees/availability.ts"
 import { boundsStaleness } from "./guarantees/bounded-staleness.ts"
 import { converges } from "./guarantees/convergence.ts"
 import { isDurable } from "./guarantees/durability.ts"
+import { keepsValues } from "./guarantees/exact-values.ts"
 import { executesOnce } from "./guarantees/exactly-once.ts"
 import { carriesCalls } from "./guarantees/faithful-calls.ts"
 import { remembersKeys } from "./guarantees/idempotency-keys.ts"
@@ -18,6 +19,7 @@ vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
 
 export const GUARANTEES: Readonly<Record<Guarantee, (bank: Bank, it: Register) => void>> = {
   "faithful calls": carriesCalls,
+  "exact values": keepsValues,
   "atomic commands": isAtomic,
   linearizability: isLinearizable,
   "bounded staleness": boundsStaleness,
@@ -34,8 +36,8 @@ export const GUARANTEES: Readonly<Record<Guarantee, (bank: Bank, it: Register) =
  * Tests every guarantee that the mode gives, on one group. Mode-specific behaviour is tested with the mode.
  * To run one guarantee: `vitest run test/conformance -t "replicas may lie > linearizability"`.
  */
-export function keepsGuarantees(mode: ReplicationMode): void {
-  const bank = new Bank(mode)
+export function keepsGuarantees(mode: ReplicationMode, options?: BankOptions): void {
+  const bank = new Bank(mode, options)
   beforeAll(() => bank.open())
   afterAll(() => bank.close())
   const given = new Map(Object.entries(guaranteesOf(mode)))

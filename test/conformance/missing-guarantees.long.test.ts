@@ -13,7 +13,7 @@ const single = stateMachine({ faults: 0, faultModel: "crash" })
 /** A mode that does not wait for its peers finishes within this lag on any machine. */
 const lagging = { lagMs: 30_000 }
 
-// All real modes give these five guarantees, so each is removed from one on purpose.
+// All real modes give these six guarantees, so each is removed from one on purpose.
 const foldsKeys = withClientFilter(single, {
   input(input) {
     if (input._tag === "Submit")
@@ -29,6 +29,12 @@ const cachesQueries = withClientFilter(single, {
   output: (output) =>
     output._tag === "Settle" && output.calls[0]?.member === "balance"
       ? { ...output, outcomes: (cached ??= output.outcomes) }
+      : output,
+})
+const sortsResults = withClientFilter(single, {
+  output: (output) =>
+    output._tag === "Settle" && output.calls[0]?.member === "noted"
+      ? { ...output, outcomes: [{ _tag: "Returned", value: { card: 0, voucher: 0 } }] }
       : output,
 })
 const skipsJournal: ReplicationMode = {
@@ -60,6 +66,7 @@ const COUNTEREXAMPLES: Readonly<Record<Guarantee, ReadonlyArray<Counterexample>>
     ["w = n", leaderless({ n: 2, r: 1, w: 2, conflicts }), /to be greater than/, { timeoutMs: 1000 }],
   ],
   "faithful calls": [["a mode that folds keys", foldsKeys, /Array\(10\) \] to deeply equal/]],
+  "exact values": [["a mode that sorts results", sortsResults, /expected \[ 'card', 'voucher'/]],
   "exactly once": [["a mode that submits twice", submitsTwice, /expected \d+n to be 11n/]],
   "session guarantees": [["a mode that caches queries", cachesQueries, /expected 1n to be 2n/]],
   durability: [["a mode that skips its journal", skipsJournal, /expected \[ 0n/]],

@@ -21,6 +21,7 @@ export const QUICK: ReadonlySet<string> = new Set([
 /** The guarantees that callers can rely on. Each has a file in `guarantees/`. */
 export type Guarantee =
   | "faithful calls"
+  | "exact values"
   | "exactly once"
   | "idempotency keys"
   | "atomic commands"
@@ -44,6 +45,7 @@ export function guaranteesOf({
   const needed = traits.decides === "quorum" ? holders : quorum
   return {
     "faithful calls": true,
+    "exact values": true,
     "exactly once": true,
     "idempotency keys": isInOrder || "two replicas may both see a key as new",
     "atomic commands": isInOrder || "two replicas may execute on the same state",

@@ -1,5 +1,6 @@
 import type { ReplicationMode } from "@lockstep/replication"
 import { type ActorClass, ActorError, Command, Query, Replicated } from "lockstep"
+import { AMOUNT } from "../../framework/testing/src/workloads/odd-values.ts"
 
 export interface Wallet {
   /** Returns the new balance. */
@@ -10,6 +11,10 @@ export interface Wallet {
   fail(): void
   /** Stores the bytes, and returns the number of stored arrays. */
   keep(bytes: Uint8Array): number
+  note(notes: Record<string, unknown>): void
+  /** Changes the balance, and stores an error. */
+  spoil(): void
+  noted(): Record<string, unknown>
   balance(): bigint
   kept(): ReadonlyArray<Uint8Array>
 }
@@ -19,10 +24,11 @@ export interface Wallet {
  * source text stays that of the others.
  */
 export function walletIn(mode: ReplicationMode, { miscountsBy = 0n } = {}): ActorClass<Wallet> {
-  @Replicated({ name: "conformance/Wallet", version: 1, mode })
+  @Replicated({ name: "conformance/Wallet", version: 1, mode, values: [AMOUNT] })
   class InAnyMode implements Wallet {
     cents = 0n
     bytes: Array<Uint8Array> = []
+    notes: Record<string, unknown> = {}
 
     @Command()
     deposit(cents: bigint): bigint {
@@ -46,6 +52,22 @@ export function walletIn(mode: ReplicationMode, { miscountsBy = 0n } = {}): Acto
     @Command()
     keep(bytes: Uint8Array): number {
       return this.bytes.push(bytes)
+    }
+
+    @Command()
+    note(notes: Record<string, unknown>): void {
+      this.notes = notes
+    }
+
+    @Command()
+    spoil(): void {
+      this.cents++
+      this.notes = { error: new RangeError() }
+    }
+
+    @Query()
+    noted(): Record<string, unknown> {
+      return this.notes
     }
 
     @Query()

@@ -20,6 +20,7 @@ export interface Mutant {
     | "new-builds"
     | "slow-cutover"
     | "service"
+    | "values"
     | "moves"
     | "primary-backup-moves"
     | "primary-backup-splits"

@@ -1,3 +1,4 @@
+import { VALUE_MUTANTS } from "./value-mutants.ts"
 import { READ_MUTANTS } from "./read-mutants.ts"
 import { BUILD_MUTANTS } from "./build-mutants.ts"
 import { CHECKPOINT_MUTANTS } from "./checkpoint-mutants.ts"
@@ -47,6 +48,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   ...STUCK_MUTANTS,
   ...BUILD_MUTANTS,
   ...READ_MUTANTS,
+  ...VALUE_MUTANTS,
   ...PRIMARY_BACKUP_MUTANTS,
   ...MULTI_MASTER_MUTANTS,
   ...LEADERLESS_MUTANTS,

@@ -337,6 +337,7 @@ export class LoadedActor implements LargeFieldMarks {
   }
 
   #cache(row: Uint8Array | undefined, fields: object | undefined): void {
+    if (this.#around.options.cacheBytesMax === 0) return
     const { instance, answers } = this
     const left = this.#cached ?? { row, instance, answers, fields }
     left.row = row

@@ -104,7 +104,7 @@ function isOrdinaryObject(value: object): boolean {
     const { length } = value
     if (prototype !== Array.prototype || length > --budget || Reflect.ownKeys(value).length !== length + 1)
       return false
-    for (let i = 0; i < length; i++) if (!hasOrdinary(value, i)) return false
+    for (let i = 0; i < length; i++) if (!hasOrdinaryItem(value, i)) return false
     return true
   }
   if (prototype === Object.prototype) {
@@ -120,6 +120,17 @@ function isOrdinaryObject(value: object): boolean {
   for (const key of collection.keys()) if (!isOrdinary(key)) return false
   if (isMap) for (const item of collection.values()) if (!isOrdinary(item)) return false
   return true
+}
+
+/** For an index, this is four times as fast as a descriptor. */
+const lookUpGetter: (this: object, index: number) => unknown = Reflect.get(
+  Object.prototype,
+  "__lookupGetter__",
+)
+
+function hasOrdinaryItem(array: ReadonlyArray<unknown>, index: number): boolean {
+  if (lookUpGetter.call(array, index) !== undefined) return false
+  return array[index] === undefined ? hasOrdinary(array, index) : isOrdinary(array[index])
 }
 
 function hasOrdinary(object: object, key: string | number): boolean {

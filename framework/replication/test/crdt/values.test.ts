@@ -1,88 +1,65 @@
-import { describe, expect, it } from "vitest"
-import {
-  crdtFieldsAdapter,
-  EWFlag,
-  LWWRegister,
-  MVRegister,
-  ORMap,
-  ORSet,
-  PNCounter,
-} from "../../src/crdt/index.ts"
-import { Garden } from "./garden.ts"
+import { Command, defineActor, Replicated } from "@lockstep/actor"
+import { ReplicaId, type Roster } from "@lockstep/core"
+import { crdt, LWWRegister, multiMaster, MVRegister, ORMap, ORSet } from "@lockstep/replication"
+import { expect, it } from "vitest"
+import { Amount, AMOUNT } from "../../../testing/src/workloads/odd-values.ts"
+import { areLegacyChanges } from "../../src/crdt/change.ts"
+import { crdtFieldsAdapter as adapter } from "../../src/crdt/state.ts"
+import { PeerCapabilities } from "../../src/replica/peer-capabilities.ts"
 import { Peer } from "./group.ts"
 
-// CRDTs also work outside an actor, so actor classes can be unit-tested directly.
+@Replicated({ name: "Tag", version: 1, mode: multiMaster({ conflicts: crdt() }), values: [AMOUNT] })
+class Tag {
+  price = new LWWRegister<unknown>()
+  offers = new ORMap<Amount, MVRegister<unknown>>(() => new MVRegister())
+  seen = new ORSet<object>()
 
-describe("a PNCounter", () => {
-  it("is exact at any size, and throws if a number would lose precision", () => {
-    const counter = new PNCounter()
-    counter.add()
-    counter.add(-3)
-    expect(counter.value).toBe(-2)
-    counter.add(2n ** 70n)
-    expect(counter.exact).toBe(2n ** 70n - 2n)
-    expect(() => counter.value).toThrow("Read `exact`")
-    expect(() => counter.add(0.5)).toThrow("takes a safe integer")
+  @Command()
+  touch(): void {}
+}
+
+function run(command: (tag: Tag) => void, legacyReaders?: ReadonlyArray<string>) {
+  const [peer, definition] = [new Peer("r0", adapter, Tag), defineActor(Tag)]
+  const tag = adapter.activate(definition, undefined, peer.name, legacyReaders) as Tag
+  command(tag)
+  const made = peer.record(adapter.changesOf(tag))
+  return {
+    isLegacy: made && areLegacyChanges(made.operations),
+    tag: adapter.activate(definition, peer.row) as Tag,
+  }
+}
+
+it("keeps the order of keys, Buffers and values in registers, and values as keys", () => {
+  const { tag, isLegacy } = run(({ price, offers }) => {
+    price.set({ voucher: 1, card: 2 })
+    offers.at(new Amount(5n)).set(Buffer.from("tea"))
   })
+  expect([JSON.stringify(tag.price.value), isLegacy]).toEqual(['{"voucher":1,"card":2}', false])
+  expect([...tag.offers].map(([key, { values }]) => [key.cents, String(values)])).toEqual([[5n, "tea"]])
 })
 
-describe("registers and flags", () => {
-  it("hold only the last value set", () => {
-    const [last, several, flag] = [new LWWRegister<Date>(), new MVRegister<string>(), new EWFlag()]
-    expect([last.value, several.values, flag.value]).toEqual([undefined, [], false])
-    last.set(new Date(5))
-    several.set("a")
-    several.set("b")
-    flag.enable()
-    expect([last.value, several.values, flag.value]).toEqual([new Date(5), ["b"], true])
-    flag.disable()
-    expect(flag.value).toBe(false)
-  })
+it("finds an element whatever the order of its keys", () => {
+  const { tag, isLegacy } = run(({ seen }) => seen.add({ b: 19, a: 20 }))
+  expect([tag.seen.has({ a: 20, b: 19 }), isLegacy]).toEqual([true, true])
 })
 
-describe("sets and maps", () => {
-  it("compare elements and keys by value, not by identity", () => {
-    const set = new ORSet<{ readonly x: number }>()
-    set.add({ x: 1 })
-    set.add({ x: 1 })
-    set.add({ x: 2 })
-    set.remove({ x: 2 })
-    expect([set.size, set.has({ x: 1 }), [...set]]).toEqual([1, true, [{ x: 1 }]])
-  })
-
-  it("contain a key only while its value is non-empty", () => {
-    const map = new ORMap<string, ORMap<string, PNCounter>>(() => new ORMap(() => new PNCounter()))
-    const [shelf, book] = [map.at("shelf"), map.at("shelf").at("book")]
-    expect([map.size, map.get("shelf")]).toEqual([0, undefined])
-    book.add(2)
-    expect([map.keys, shelf.keys]).toEqual([["shelf"], ["book"]])
-    shelf.remove("book")
-    expect([map.size, map.has("shelf"), book.value]).toEqual([0, false, 0])
-    book.add(1)
-    expect([...map].map(([key, inner]) => [key, inner.at("book").value])).toEqual([["shelf", 1]])
-  })
+it("writes only what an older peer reads", () => {
+  expect(run(({ price }) => price.set({ b: Buffer.of(1), a: 2 }), ["r1"]).isLegacy).toBe(true)
+  expect(() => run(({ price }) => price.set(new Amount(1n)), ["r1"])).toThrow(/first upgrade Lockstep on r1/)
 })
 
-describe("a CRDT field", () => {
-  it("cannot be reassigned, because the assignment would not replicate", () => {
-    const a = new Peer("a", crdtFieldsAdapter, Garden)
-    expect(() => a.run((garden) => Object.assign(garden, { set: new ORSet() }))).toThrow(
-      "state.set was reassigned",
-    )
-  })
+it("counts a peer as older while its heartbeats lack the mark", () => {
+  const roster = { voters: ["r0", "r1", "r2"], standbys: [] } as unknown as Roster
+  const capabilities = new PeerCapabilities(ReplicaId("r0"), roster)
+  const after = (text: string) => (
+    capabilities.record(ReplicaId("r1"), Number(text), text),
+    capabilities.legacyReaders
+  )
+  expect([after("2"), after("+2")]).toEqual([["r1"], []])
+})
 
-  it("is identified by name and type, so two versions of a class can write concurrently", () => {
-    class Older {
-      readonly count = new PNCounter()
-    }
-    class Newer {
-      readonly count = new ORSet<string>()
-    }
-    const [old, young] = [new Peer("a", crdtFieldsAdapter, Older), new Peer("b", crdtFieldsAdapter, Newer)]
-    const [first, second] = [old.run(({ count }) => count.add(2)), young.run(({ count }) => count.add("x"))]
-    old.hear(second)
-    young.hear(first)
-    expect([old.actor.count.value, young.actor.count.values]).toEqual([2, ["x"]])
-    expect(young.row).toEqual(old.row)
-  })
+it("holds values in a unit test, outside any replica", () => {
+  const { price } = new Tag()
+  price.set(new Amount(3n))
+  expect(price.value).toHaveProperty("cents", 3n)
 })

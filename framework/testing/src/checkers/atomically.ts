@@ -13,7 +13,7 @@ export function callMethodWithRollback(
   args: Array<unknown>,
 ): unknown {
   if (onError === "keep") return callMethod(member, actor, args)
-  const before = copyState(actor, values.wire)
+  const before = copyState(actor, values.wire, { accepts: "losses" })
   if (before instanceof Unsupported) throw before
   try {
     return callMethod(member, actor, args)

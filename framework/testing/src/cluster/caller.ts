@@ -224,6 +224,10 @@ export class SimulatedCaller {
           : settlement.outcome._tag === "Threw"
             ? { threw: settlement.outcome.code, data: settlement.outcome.data }
             : { threw: `refused: ${settlement.outcome.reason}: ${settlement.outcome.detail}` }
+      const refuses = this.#options.workload.refusals?.[record.call.member]
+      if (refuses !== undefined && settlement.outcome._tag === "Refused")
+        record.output = { returned: undefined }
+      else if (refuses === "always") record.output = { threw: "no refusal" }
       this.#callsRemaining--
     }
     this.#scheduleNextCall(settlement._tag === "Failed")

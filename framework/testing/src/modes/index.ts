@@ -12,6 +12,7 @@ import { newBuildsMode } from "./state-machine/new-builds.ts"
 import { serviceMode } from "./state-machine/service.ts"
 import { slowCutoverMode } from "./state-machine/slow-cutover.ts"
 import { splitsMode } from "./state-machine/splits/mode.ts"
+import { valuesMode } from "./state-machine/values.ts"
 import { workflowsMode } from "./state-machine/workflows/mode.ts"
 
 /** The replication modes that the simulator supports, and the simulations of linked groups, workflows, builds, moves and splits. */
@@ -25,6 +26,7 @@ export const SIMULATED_MODES = [
   newBuildsMode,
   slowCutoverMode,
   serviceMode,
+  valuesMode,
   movesMode,
   primaryBackupMovesMode,
   splitsMode,

@@ -75,6 +75,8 @@ export interface Workload {
   readonly invariants: ReadonlyMap<string, (actor: object) => boolean>
   /** The codes with which messages may become dead letters. If undefined, dead letters are not checked. */
   readonly allowedDeadLetters?: ReadonlySet<string>
+  /** The methods without a result that replicas refuse, although the oracle executes them. */
+  readonly refusals?: Readonly<Record<string, "always" | "sometimes">>
   /** Stands in for the outside effects of workflows. */
   readonly effects?: SimulatedEffects
 }

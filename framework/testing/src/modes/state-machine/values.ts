@@ -1,0 +1,128 @@
+import { type ActorContext, Command, Query, Replicated } from "@lockstep/actor"
+import { ActorError, digest } from "@lockstep/core"
+import { stateMachine } from "@lockstep/replication"
+import { Random } from "../../scheduler/random.ts"
+import { AMOUNT, changeAtRandom, describeGraph, NOT_DATA } from "../../workloads/odd-values.ts"
+import type { Workload } from "../../workloads/workload.ts"
+import { generateStateMachineScenario } from "./generate.ts"
+import { stateMachineMode } from "./mode.ts"
+
+const options = { version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }), values: [AMOUNT] }
+
+/** Holds odd data. The oracle never encodes it, so each result compares a replica with plain JavaScript. */
+@Replicated({ ...options, name: "simulation/Shelf", onError: "rollback" })
+class Shelf {
+  changes = 0
+  data: object = {}
+
+  @Command()
+  change(seed: number): string {
+    if (++this.changes % 8 === 0) this.data = {}
+    if (!changeAtRandom(this.data, new Random(seed)) || seed % 8 === 0) throw new ActorError("Unwanted")
+    return this.describe()
+  }
+
+  @Query()
+  describe(): string {
+    return digest(describeGraph(this.data).join("\n"))
+  }
+}
+
+/**
+ * Also stores what is not data. The oracle cannot know when that is salvaged, so no result shows it. The field `seen`
+ * does, and replicas must agree on their states.
+ */
+@Replicated({ ...options, name: "simulation/Cellar", messaging: true })
+class Cellar extends Shelf {
+  lines: Array<unknown> = []
+  small: unknown = null
+  seen = ""
+  hasHeard = false
+
+  @Command()
+  bury(seed: number): void {
+    this.lines = [Math.abs, notData(seed), ...Array.from({ length: 300 }, () => 0)]
+  }
+
+  @Command()
+  look(): void {
+    this.seen = digest(this.seen + typeof this.lines[0])
+  }
+
+  /** Is kept if the field has been large since the last checkpoint. */
+  @Command()
+  shrink(): void {
+    this.lines = [Math.abs]
+  }
+
+  @Command()
+  spoil(seed: number, context: ActorContext): void {
+    this.small = [notData(seed)]
+    context.send(this.constructor as typeof Cellar, context.key).hear() // this class, or its subclass
+  }
+
+  @Command()
+  hear(): void {
+    this.hasHeard = true
+  }
+
+  /** The oracle keeps both effects of `spoil`, and a replica neither. */
+  @Query()
+  isAtomic(): boolean {
+    return !this.hasHeard || this.small !== null
+  }
+}
+
+@Replicated({ ...options, name: "simulation/Vault", messaging: true, onError: "rollback" })
+class Vault extends Cellar {}
+
+function notData(seed: number): unknown {
+  return new Random(seed).pick(Object.values(NOT_DATA))()
+}
+
+function workloadOf(name: string, actorClass: typeof Shelf, members: ReadonlyArray<string>): Workload {
+  return {
+    name,
+    actorClass,
+    determinism: "guarded",
+    checkHistory: undefined,
+    unmodelled: new Set(),
+    invariants: new Map(),
+    refusals: { spoil: "always", shrink: "sometimes" },
+    next(random) {
+      const member = random.pick(["change", "change", "describe", ...members])
+      const args = ["change", "bury", "spoil"].includes(member) ? [random.bits()] : []
+      // A crowded heap holds only 16 actors.
+      return { member, key: `k${random.integer(0, random.pick([1, 60]))}`, args }
+    },
+  }
+}
+
+const MISTAKES = ["bury", "look", "look", "shrink", "spoil", "isAtomic"]
+const WORKLOADS = [
+  workloadOf("odd-data", Shelf, []),
+  workloadOf("not-data", Cellar, MISTAKES),
+  workloadOf("not-data-rollback", Vault, MISTAKES),
+]
+
+/** State machine worlds whose commands store odd values. */
+export const valuesMode: typeof stateMachineMode = {
+  ...stateMachineMode,
+  kind: "values",
+  workloads: WORKLOADS,
+  generate(seed, limits) {
+    const workload = new Random(`values ${seed}`).pick(WORKLOADS).name
+    const ordinary = generateStateMachineScenario(seed, {
+      purpose: "survive",
+      workload,
+      oneBuild: workload !== "odd-data",
+      ...limits,
+    })
+    // The oracle does not know the sizes of refusals, and so cannot tell which calls a full session postpones.
+    return {
+      ...ordinary,
+      mode: "values",
+      sessionLimits: { ...ordinary.sessionLimits, answerBytesMax: 2 ** 24 },
+    }
+  },
+}
