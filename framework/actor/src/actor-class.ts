@@ -1,6 +1,6 @@
 import type { Mode, ValueClasses } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
-import type { ContextParameterClassification } from "./context-parameter.ts"
+import type { ContextParameterClassification } from "./context-usage.ts"
 import type { Migration } from "./migration.ts"
 
 /** A class whose instances can be actors. Its constructor takes no arguments. */
@@ -69,7 +69,18 @@ export interface ActorMethod {
   readonly implementation: (this: object, ...args: Array<unknown>) => unknown
   /** Set for `@Workflow()`. The method is then a command that starts a run, and returns the run's id. */
   readonly workflow?: WorkflowMethod | undefined
+  /**
+   * The options that an override has taken from a base method. An inherited schema only checks. Its output is not
+   * used, because that lacks the properties that only the override knows.
+   */
+  readonly inherited?: ReadonlyArray<InheritableOption>
+  /** Explains each kind of schema that an override could not inherit. */
+  readonly warnings?: ReadonlyArray<string>
+  /** The method as rules up to 4 read it, if that differs. */
+  readonly earlier?: ActorMethod
 }
+
+export type InheritableOption = "allow" | "args" | "returns"
 
 /** The parts of a method that `@Workflow()` adds. */
 export interface WorkflowMethod {

@@ -1,8 +1,10 @@
 import { Unsupported } from "@lockstep/core"
+import type { AnyNode } from "acorn"
 import type { ActorDefinition } from "./actor-class.ts"
 import { WrongBuild } from "./migration.ts"
 import { EncodedActor, type ActorDecodedFromRow, FrozenActor, encodeActorRow } from "./row.ts"
 import { constructActor } from "./user-code.ts"
+import { classMembersOf, isConstructor, nameOf, nodesIn } from "./workflow/function-source.ts"
 
 /**
  * Decodes a stored actor (`row`) on a primary replica. The class may have gained fields since the row was
@@ -36,9 +38,6 @@ export function decodeActorAddingMissingFields(
 }
 
 const REQUIRED = new WeakMap<ActorDefinition, ReadonlyArray<string>>()
-/** Matches `delete this[name]`, or `this` passed to other code, which could delete any field. */
-const DELETES_ANY = /\bdelete\s+this\s*\[|[(,=]\s*this\s*[,);\n]/
-const DELETES_FIELD = /\bdelete\s+this\.([\p{ID_Continue}$]+)(?![\p{ID_Continue}$.[])/gu
 
 /**
  * Returns the names of the fields that every actor of the class must have. A field is required if it has an
@@ -48,14 +47,34 @@ const DELETES_FIELD = /\bdelete\s+this\.([\p{ID_Continue}$]+)(?![\p{ID_Continue}
 export function requiredFields(definition: ActorDefinition): ReadonlyArray<string> {
   const known = REQUIRED.get(definition)
   if (known !== undefined) return known
-  let source = ""
-  for (let at: unknown = definition.actorClass; typeof at === "function"; at = Object.getPrototypeOf(at))
-    source += Function.prototype.toString.call(at)
-  const deleted = new Set([...source.matchAll(DELETES_FIELD)].map(([, name]) => name))
-  const fresh = DELETES_ANY.test(source) ? {} : constructActor(definition)
+  const deleted = new Set(classMembersOf(definition.actorClass).flatMap(({ node }) => fieldsDeletedBy(node)))
+  const fresh = deleted.has(ANY_FIELD) ? {} : constructActor(definition)
   const required = Object.entries(fresh).flatMap(([name, value]) =>
     value === undefined || deleted.has(name) ? [] : name,
   )
   REQUIRED.set(definition, required)
   return required
+}
+
+const ANY_FIELD = Symbol("any field")
+
+/**
+ * `delete this[name]` may delete any field, and so may other code that is given `this`. Only methods count, because
+ * compilers pass `this` to their own helpers in constructors and static blocks.
+ */
+function fieldsDeletedBy(member: AnyNode): ReadonlyArray<string | typeof ANY_FIELD> {
+  if (member.type !== "MethodDefinition" || isConstructor(member)) return []
+  return nodesIn(member).flatMap((node) => {
+    if (valuesPassedBy(node).some((value) => value?.type === "ThisExpression")) return ANY_FIELD
+    const target = node.type === "UnaryExpression" && node.operator === "delete" ? node.argument : undefined
+    if (target?.type !== "MemberExpression" || target.object.type !== "ThisExpression") return []
+    return target.computed ? ANY_FIELD : (nameOf(target.property) ?? [])
+  })
+}
+
+function valuesPassedBy(node: AnyNode): ReadonlyArray<AnyNode | null | undefined> {
+  if (node.type === "CallExpression" || node.type === "NewExpression") return node.arguments
+  if (node.type === "ArrayExpression") return node.elements
+  if (node.type === "VariableDeclarator") return [node.init]
+  return node.type === "AssignmentExpression" || node.type === "AssignmentPattern" ? [node.right] : []
 }

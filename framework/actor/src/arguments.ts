@@ -26,7 +26,7 @@ export function encodeArguments(
   // An omitted argument is validated as undefined.
   if (args.length > member.args.length)
     throw new InvalidArgument(target, `expected at most ${member.args.length} arguments, got ${args.length}`)
-  const results = member.args.map((schema, i) => schema["~standard"].validate(args[i]))
+  const results = member.args.map((schema, i) => applySchema(member, "args", schema, args[i]))
   if (results.some((result) => result instanceof Promise))
     return Promise.all(results.map((result) => Promise.resolve(result))).then((settled) =>
       encodeChecked(target, values(target, settled), member.args),
@@ -44,11 +44,26 @@ export function decodeResult(member: ActorMethod, value: CanonicalValue): unknow
       `${target} was executed, but its result does not match the method's \`returns\` schema: ${formatSchemaIssues(result.issues)}`,
     )
   }
-  const result = member.returns["~standard"].validate(value)
+  const result = applySchema(member, "returns", member.returns, value)
   return result instanceof Promise ? result.then(check) : check(result)
 }
 
 type Validated = StandardSchemaV1.Result<unknown>
+
+function applySchema(
+  { inherited }: ActorMethod,
+  option: "args" | "returns",
+  schema: StandardSchemaV1,
+  value: unknown,
+): Validated | Promise<Validated> {
+  const result = schema["~standard"].validate(value)
+  return inherited?.includes(option) === true ? withValue(result, value) : result
+}
+
+function withValue(result: Validated | Promise<Validated>, value: unknown): Validated | Promise<Validated> {
+  if (result instanceof Promise) return result.then((settled) => withValue(settled, value))
+  return result.issues === undefined ? { value } : result
+}
 
 function values(target: string, results: ReadonlyArray<Validated>): ReadonlyArray<unknown> {
   return results.map((result, i) => {

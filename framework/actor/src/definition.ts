@@ -1,10 +1,12 @@
 import "reflect-metadata"
 import { encodeState, type Mode, Unsupported } from "@lockstep/core"
-import type { ActorClass, ActorDefinition, ActorMethod } from "./actor-class.ts"
+import type { ActorClass, ActorDefinition, ActorMethod, InheritableOption } from "./actor-class.ts"
 import { type ClassMetadata, CLASS_METADATA_KEY, type ReplicatedOptions } from "./decorators.ts"
-import { classifyContextParameter } from "./context-parameter.ts"
+import { classifyDeclaredParameter } from "./context-parameter.ts"
+import { classifyContextParameter } from "./context-usage.ts"
 import { crdtAdapterOf } from "./crdt-adapter.ts"
 import { DURATION_HINT, millisecondsOf } from "./duration.ts"
+import { inheritanceOf } from "./method-inheritance.ts"
 import { inheritsDecorator, type MethodMetadata, ownMethodMetadata } from "./method-metadata.ts"
 import { readMigrations } from "./migration.ts"
 import { OUTBOX_CLASS } from "./outbox-class.ts"
@@ -83,7 +85,7 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     mayBeLegacy:
       options.messaging !== true &&
       (options.onError ?? options.idempotencyKeys) === undefined &&
-      [...members.values()].every(({ allow }) => allow === undefined),
+      [...members.values()].every((member) => (member.earlier ?? member).allow === undefined),
     members,
     helpers,
   })
@@ -234,7 +236,7 @@ function readMethods(
       } else if (recorded !== undefined)
         members.set(
           name,
-          readMember(actorClass, at, name, {
+          readMethod(actorClass, at, name, {
             implementation: descriptor.value,
             recorded,
             type,
@@ -278,19 +280,39 @@ function failMember(actorClass: ActorClass, member: string, problem: string, rem
   throw new DefinitionError({ actorClass: actorClass.name, member, problem, remedy })
 }
 
-/** Reads and validates one decorated method. `at` is the prototype that declares it. */
-function readMember(
-  actorClass: ActorClass,
-  at: object,
-  name: string,
-  how: {
-    readonly implementation: ActorMethod["implementation"]
-    readonly recorded: MethodMetadata
-    readonly type: string
-    readonly mode: Mode
-    readonly messaging: boolean
-  },
-): ActorMethod {
+/** Reads one decorated method, under the present and the earlier rules. `at` is the prototype that declares it. */
+function readMethod(actorClass: ActorClass, at: object, name: string, how: DecoratedMethod): ActorMethod {
+  const { options, warnings } = inheritanceOf(at, name, how.recorded)
+  const inherited = Object.keys(options) as Array<InheritableOption> // it has no other keys
+  const recorded = { ...how.recorded, options: { ...how.recorded.options, ...options } }
+  const member = readMember(actorClass, at, name, { ...how, recorded })
+  const { args, hints, parameters, lastParameter: usage } = member
+  const last = args?.length ?? parameters - 1
+  const lastParameter =
+    last < 0 || hints[last] !== undefined
+      ? usage
+      : classifyDeclaredParameter(how.implementation, last, { usage, hasSchemas: args !== undefined })
+  if (lastParameter === usage && inherited.length + warnings.length === 0) return member
+  let earlier = member
+  try {
+    earlier = readMember(actorClass, at, name, how)
+  } catch (cause) {
+    // A method that is valid only with its inherited schemas has never run under earlier rules.
+    if (!(cause instanceof DefinitionError)) throw cause
+  }
+  return Object.freeze({ ...member, lastParameter, inherited, warnings, earlier })
+}
+
+interface DecoratedMethod {
+  readonly implementation: ActorMethod["implementation"]
+  readonly recorded: MethodMetadata
+  readonly type: string
+  readonly mode: Mode
+  readonly messaging: boolean
+}
+
+/** Reads and validates a method with exactly the recorded options. */
+function readMember(actorClass: ActorClass, at: object, name: string, how: DecoratedMethod): ActorMethod {
   const { implementation, recorded, type, mode, messaging } = how
   const fail = (problem: string, remedy: string): never => failMember(actorClass, name, problem, remedy)
   const returned: unknown = Reflect.getOwnMetadata("design:returntype", at, name)
@@ -323,7 +345,7 @@ function readMember(
     args,
     returns,
     implementation,
-    allow: allow && new Set(allow),
+    allow: allow === "anyone" ? undefined : allow && new Set(allow),
     lastParameter: isPrimitive
       ? "argument"
       : classifyContextParameter(implementation, last, { prototype: actorClass.prototype, messaging }),
@@ -336,10 +358,14 @@ function checkMethodOptions(
   { kind, options: { args, returns, allow } }: MethodMetadata,
   fail: (problem: string, remedy: string) => never,
 ): void {
-  if (allow !== undefined && !(Array.isArray(allow) && allow.every((caller) => typeof caller === "string")))
+  if (
+    allow !== undefined &&
+    allow !== "anyone" &&
+    !(Array.isArray(allow) && allow.every((caller) => typeof caller === "string"))
+  )
     fail(
       "`allow` must be an array of caller names",
-      'List caller names that the deployment manifest declares, such as allow: ["backoffice"]',
+      'List caller names that the deployment manifest declares, such as allow: ["backoffice"], or write allow: "anyone"',
     )
   for (const schema of [...(args ?? []), ...(returns === undefined ? [] : [returns])])
     if (typeof schema?.["~standard"]?.validate !== "function")

@@ -35,6 +35,10 @@ export interface ExecutionRules {
   readonly storesInstances: boolean
   /** Whether a refusal lists the issues of an argument on which the replica has run the whole schema. */
   readonly listsSchemaIssues: boolean
+  /** Whether an override inherits `allow` and schemas, and a parameter's declaration suffices to get the context. */
+  readonly readsDeclarations: boolean
+  /** Whether the context can be destructured and spread. */
+  readonly bindsContext: boolean
   /** The size of all arguments and events that one command may send. They are in memory twice when it ends. */
   readonly sentBytesMax: number
 }
@@ -70,6 +74,8 @@ const RULES_2: ExecutionRules = {
   hasDetailedOutcomes: false,
   anyCallCreatesActor: true,
   ownsKeys: false,
+  readsDeclarations: false,
+  bindsContext: false,
   remembersKeptChanges: false,
   repeatsWithDefaults: false,
   backlogRefusesRepetitions: true,
@@ -88,6 +94,8 @@ const RULES_3: ExecutionRules = {
   hasDetailedOutcomes: true,
   anyCallCreatesActor: false,
   ownsKeys: true,
+  readsDeclarations: false,
+  bindsContext: false,
   remembersKeptChanges: true,
   repeatsWithDefaults: false,
   backlogRefusesRepetitions: true,
@@ -117,6 +125,8 @@ const RULES_4: ExecutionRules = {
 export const CURRENT_RULES: ExecutionRules = {
   ...RULES_4,
   keepsValues: true,
+  readsDeclarations: true,
+  bindsContext: true,
 }
 
 /**
@@ -155,6 +165,12 @@ export interface WorkflowRules {
   readonly heedsCancelledParts: boolean
   /** Whether a condition that changes the actor or a variable fails the run. If not, the change is lost. */
   readonly refusesWritingConditions: boolean
+  /** Whether an override inherits `allow` and schemas. */
+  readonly readsDeclarations: boolean
+  /** Whether the context can be destructured and spread. */
+  readonly bindsContext: boolean
+  /** Whether the code and its conditions can call #private methods. */
+  readonly callsPrivateMethods: boolean
 }
 
 export function workflowRulesOf(semantics: number): WorkflowRules {
@@ -176,6 +192,9 @@ const WORKFLOW_RULES_3: WorkflowRules = {
   repeatsCancellations: false,
   heedsCancelledParts: false,
   refusesWritingConditions: false,
+  readsDeclarations: false,
+  bindsContext: false,
+  callsPrivateMethods: false,
 }
 
 const WORKFLOW_RULES_4: WorkflowRules = {
@@ -192,11 +211,17 @@ const WORKFLOW_RULES_4: WorkflowRules = {
   repeatsCancellations: true,
   heedsCancelledParts: true,
   refusesWritingConditions: true,
+  readsDeclarations: false,
+  bindsContext: false,
+  callsPrivateMethods: false,
 }
 
 export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
   ...WORKFLOW_RULES_4,
   version: 5,
+  readsDeclarations: true,
+  bindsContext: true,
+  callsPrivateMethods: true,
 }
 
 /** Whether the operator can import and edit actors. */

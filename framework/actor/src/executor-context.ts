@@ -9,14 +9,11 @@ import { type ActorLogger, createLogger } from "./logger.ts"
 import { senderIdOf, senderNameOf } from "./messaging.ts"
 import type { CommandIdentity, CommandTraceHandle } from "./observer.ts"
 import { CURRENT_RULES } from "./execution-rules.ts"
+import { COMMAND_CONTEXT_MEMBERS, ownMembersHandler } from "./context-members.ts"
+import type { AdmittedCommand } from "./executor-admission.ts"
+import type { Job } from "./executor-job.ts"
 
-/** Locates a command within an `ExecutionRequest`. */
-interface CommandLocation extends Omit<CommandScope, "routes" | "rules"> {
-  readonly execution: ExecutionRequest
-  readonly target: ActorToExecute
-  readonly index: number
-  readonly keyed: IdempotentCall | undefined
-}
+const OWN_MEMBERS = ownMembersHandler(COMMAND_CONTEXT_MEMBERS)
 
 /** Describes the command at `index` to an observer. */
 export function executedCommandOf(
@@ -40,14 +37,28 @@ export function executedCommandOf(
 export class SingleReplicaActorContext extends ActionContext implements ActorContext {
   readonly #observation: CommandTraceHandle | undefined
   readonly #options: ExecutorOptions
-  readonly #location: CommandLocation
+  readonly #execution: ExecutionRequest
+  readonly #index: number
+  readonly #admitted: AdmittedCommand
   #hasEnded = false
 
-  constructor(options: ExecutorOptions, of: CommandLocation, observation?: CommandTraceHandle) {
+  constructor(
+    { parts, execution }: Job,
+    index: number,
+    admitted: AdmittedCommand,
+    observation?: CommandTraceHandle,
+  ) {
     super()
     this.#observation = observation
-    this.#options = options
-    this.#location = of
+    this.#options = parts.options
+    this.#execution = execution
+    this.#index = index
+    this.#admitted = admitted
+  }
+
+  /** Returns the object that the method receives. */
+  asArgument(): ActorContext {
+    return new Proxy<ActorContext>(this, OWN_MEMBERS)
   }
 
   end(): void {
@@ -69,13 +80,13 @@ export class SingleReplicaActorContext extends ActionContext implements ActorCon
 
   get key(): string {
     this.#live()
-    return this.#location.target.key
+    return this.#admitted.loaded.target.key
   }
 
   get caller(): string {
     this.#live()
-    const { execution, message } = this.#location
-    return message === undefined ? execution.client : senderIdOf(message)
+    const { message } = this.#admitted.command
+    return message === undefined ? this.#execution.client : senderIdOf(message)
   }
 
   get callerName(): string | undefined {
@@ -85,16 +96,12 @@ export class SingleReplicaActorContext extends ActionContext implements ActorCon
 
   get id(): string {
     this.#live()
-    const { execution, index, keyed } = this.#location
-    return executedCommandOf(execution, index, keyed).id
+    return this.#identity.id
   }
 
   /** Works also after the command has ended, for work that the command has left running. */
   get log(): ActorLogger {
-    const { execution, index, keyed } = this.#location
-    return createLogger((line) =>
-      this.#options.observer?.log?.(executedCommandOf(execution, index, keyed), line, this.#observation),
-    )
+    return createLogger((line) => this.#options.observer?.log?.(this.#identity, line, this.#observation))
   }
 
   random(): number {
@@ -115,8 +122,16 @@ export class SingleReplicaActorContext extends ActionContext implements ActorCon
 
   protected scope(): CommandScope {
     this.#live()
-    const { definition, member, message, execution } = this.#location
-    return { definition, member, rules: CURRENT_RULES, message, routes: execution.routes }
+    const {
+      loaded: { definition },
+      member,
+      command: { message },
+    } = this.#admitted
+    return { definition, member, rules: CURRENT_RULES, message, routes: this.#execution.routes }
+  }
+
+  get #identity(): CommandIdentity {
+    return executedCommandOf(this.#execution, this.#index, this.#admitted.keyed)
   }
 
   #live(): ExecutorOptions {

@@ -160,7 +160,7 @@ export class ActorMethodInvoker {
     const { member } = method
     this.#context.begin(position, resident, method)
     if (needsContextArgument(member, args) || (!method.rules.validatesArguments && member.args !== undefined))
-      args.push(this.#context)
+      args.push(CommandContext.argumentOf(this.#context))
     const value = runUserCode(this.#site, callMethod, member, resident.actor, args)
     if (mayRunCode(value)) return this.#writeObject(writer, method, resident, position, value)
     this.#context.end()

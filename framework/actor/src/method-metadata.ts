@@ -9,7 +9,7 @@ export interface MethodMetadata {
     readonly onFailure?: "fail" | "suspend" | undefined
     readonly args?: ReadonlyArray<StandardSchemaV1> | undefined
     readonly returns?: StandardSchemaV1 | undefined
-    readonly allow?: ReadonlyArray<string> | undefined
+    readonly allow?: ReadonlyArray<string> | "anyone" | undefined
   }
 }
 
@@ -65,6 +65,15 @@ export function ownMethodMetadata(owner: object, name: string): MethodMetadata |
 export function inheritsDecorator(prototype: object, name: string): boolean {
   const parent: object | null = Object.getPrototypeOf(prototype)
   return parent !== null && (ownMethodMetadata(parent, name) !== undefined || inheritsDecorator(parent, name))
+}
+
+/** Returns an own or inherited property, without running its getter. */
+export function descriptorOf(
+  object: object | null | undefined,
+  name: string | symbol,
+): PropertyDescriptor | undefined {
+  if (object === null || object === undefined) return undefined
+  return Reflect.getOwnPropertyDescriptor(object, name) ?? descriptorOf(Reflect.getPrototypeOf(object), name)
 }
 
 function ownValue(owner: object | undefined, key: PropertyKey): object | undefined {

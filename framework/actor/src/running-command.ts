@@ -86,18 +86,16 @@ class RunningCommand {
     admitted: AdmittedCommand,
     observation: CommandTraceHandle | undefined,
   ) {
-    const { parts, execution } = job
-    const { command, member, loaded, args, keyed } = admitted
+    const { parts } = job
+    const { member, loaded, args } = admitted
     this.#job = job
     this.#index = index
     this.#admitted = admitted
     this.#prototype = Object.getPrototypeOf(loaded.instance)
     this.#observation = observation
     if (needsContextArgument(member, args)) {
-      const { target, definition } = loaded
-      const location = { execution, target, index, keyed, definition, member, message: command.message }
-      this.#context = new SingleReplicaActorContext(parts.options, location, observation)
-      args.push(this.#context)
+      this.#context = new SingleReplicaActorContext(job, index, admitted, observation)
+      args.push(this.#context.asArgument())
     }
     this.#lap = parts.options.stopwatch?.start()
     if (member.kind === "query" && !this.#mayReturnPromise) this.#viewed = loaded.fieldsToView()
@@ -163,7 +161,7 @@ class RunningCommand {
     return callMethod(
       member,
       loaded.instance,
-      this.#context === undefined ? fresh : [...fresh, this.#context],
+      this.#context === undefined ? fresh : [...fresh, this.#context.asArgument()],
     )
   }
 

@@ -1,6 +1,6 @@
 import { runInNewContext } from "node:vm"
 import { expect, it } from "vitest"
-import { classifyContextParameter } from "../src/context-parameter.ts"
+import { classifyContextParameter } from "../src/context-usage.ts"
 
 it.each([
   ["m(a, context) { return context.now }", "context"],

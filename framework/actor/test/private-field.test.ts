@@ -2,9 +2,14 @@ import { runInThisContext } from "node:vm"
 import { describe, expect, it } from "vitest"
 import { findPrivateField } from "../src/private-field.ts"
 
-/** Evaluates class source text without a compiler. */
+/** Evaluates class source text without a compiler, beside the helpers of compilers. */
 function parse(text: string): new () => object {
-  return runInThisContext(`(${text})`) as new () => object
+  return runInThisContext(`{
+    const _b = new WeakMap(), _a = new WeakSet(), _A_instances = _a, _brand = _a
+    const e = (self, to, value) => to instanceof WeakSet ? to.add(self) : to.set(self, value)
+    const __privateAdd = e, _classPrivateMethodInitSpec = e, _classPrivateFieldInitSpec = e, _class_private_field_init = e
+    ;(${text})
+  }`) as new () => object
 }
 
 describe("a #private field is found", () => {
@@ -13,6 +18,9 @@ describe("a #private field is found", () => {
     ["without a value", "class { value = 1; #balance; add() {} }", "#balance"],
     ["without a semicolon", "class {\n  #balance\n  add() {}\n}", "#balance"],
     ["in a minified class", "class{#a=1}", "#a"],
+    ["under tsx", "class{constructor(){__privateAdd(this,_b,0)}}", "_b"],
+    ["without a value, behind a minified helper", "class{constructor(){e(this,_b)}}", "_b"],
+    ["behind an inlined helper", "class{constructor(){var t=this;_b.set(t,0)}}", "_b"],
     ["with non-ASCII letters", "class { #größe = 0 }", "#größe"],
     ["that holds an arrow function", "class { #add = () => 1 }", "#add"],
     [
@@ -80,6 +88,14 @@ describe("no #private field is found", () => {
     [
       "in compiler output for #private methods",
       "class { constructor() { _A_instances.add(this); __privateAdd(this, _a) } }",
+    ],
+    [
+      "in ordinary calls that pass `this`",
+      "class { constructor() { Object.is(this, _b, 1) } m(k) { Reflect.set(this, k, 1) } }",
+    ],
+    [
+      "in SWC's output for a #private accessor",
+      "class { constructor() { _class_private_field_init(this, _b, { get: e, set: void 0 }) } }",
     ],
     ["in a map that is a field", "class { peers = new Map(); add(k, v) { this.peers.set(this.key, v) } }"],
   ])("%s", (_, text) => {

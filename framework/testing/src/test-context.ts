@@ -2,6 +2,7 @@ import {
   type ActorContext,
   type ActorLogger,
   type ActorLogLine,
+  COMMAND_CONTEXT_MEMBERS,
   CommandContext,
   type Action,
   type CommandScope,
@@ -12,6 +13,7 @@ import {
   millisecondsOf,
   type Provider,
   type SendAction,
+  withOwnMembers,
 } from "@lockstep/actor"
 import { decode, GroupName } from "@lockstep/core"
 import { runAsCommand } from "./checkers/as-command.ts"
@@ -94,8 +96,18 @@ export interface SentMessage {
  * ```
  */
 export function createTestContext<Event = unknown>(options: TestContextOptions = {}): TestContext<Event> {
-  return new RecordingContext<Event>(options)
+  return withOwnMembers(new RecordingContext<Event>(options), [...COMMAND_CONTEXT_MEMBERS, ...TEST_MEMBERS])
 }
+
+const TEST_MEMBERS = Object.keys({
+  sent: true,
+  events: true,
+  cancelled: true,
+  logs: true,
+  isDeleted: true,
+  advance: true,
+  execute: true,
+} satisfies Record<Exclude<keyof TestContext, keyof ActorContext>, true>)
 
 const GROUP = GroupName("test")
 

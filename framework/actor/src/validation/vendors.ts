@@ -6,7 +6,7 @@ import {
   type ValidationResult,
   type ArgumentValidator,
 } from "./validator.ts"
-import { isZod, zodValidator } from "./zod.ts"
+import { isZod, zodOnlyChecks, zodValidator } from "./zod.ts"
 
 /**
  * Creates the validator that replicas use for an argument schema. The validator must skip the schema's
@@ -37,6 +37,17 @@ export function validatorOf(schema: StandardSchemaV1, onSkip: SchemaCheckSkipped
       : whole
   return unchecked(
     `a schema from the library ${JSON.stringify(standard.vendor)}, because such a schema may transform its input`,
+  )
+}
+
+/** Whether a schema is known to leave its input as it is, apart from dropping unknown properties. */
+export function onlyChecks(schema: StandardSchemaV1): boolean {
+  if (schema?.["~standard"] === undefined || requestOptionsOf(schema) !== undefined) return false
+  if (isZod(schema)) return zodOnlyChecks(schema)
+  if (isEffect(schema)) return ![...nodesOf(schema.ast)].some((node) => Array.isArray(node["encoding"]))
+  if (schema["~standard"].vendor !== "valibot") return false
+  return ![...nodesOf(schema)].some(
+    (node) => isCallerOnly(node) || node["default"] !== undefined || "fallback" in node,
   )
 }
 

@@ -56,6 +56,13 @@ export function zodValidator(schema: Zod, onSkip: SchemaCheckSkippedCallback): A
   }
 }
 
+/** Whether the schema has no transform, coercion, default or asynchronous check. */
+export function zodOnlyChecks(schema: Zod): boolean {
+  const outputs = new OutputSchemas(() => undefined)
+  outputs.of(schema, [])
+  return outputs.gaps.length === 0 && !outputs.replacesValues
+}
+
 /**
  * The kinds of Zod schema that combine several member schemas: a union selects a member according to the
  * input, and an intersection merges the members' outputs. If a member transforms its input, a replica cannot
@@ -63,6 +70,7 @@ export function zodValidator(schema: Zod, onSkip: SchemaCheckSkippedCallback): A
  */
 const CHOOSING: ReadonlySet<string> = new Set(["union", "intersection"])
 const TRANSFORMING: ReadonlySet<string> = new Set(["transform", "success", "promise", "function"])
+const REPLACING: ReadonlySet<string> = new Set(["default", "prefault", "catch"])
 const SCHEMAS_MAX = 10_000
 
 type Path = ReadonlyArray<string>
@@ -73,6 +81,7 @@ type Path = ReadonlyArray<string>
  */
 class OutputSchemas {
   readonly gaps: Array<string> = []
+  replacesValues = false
   readonly #onSkip: SchemaCheckSkippedCallback
   /**
    * Maps each schema whose conversion is in progress to a placeholder for its result. A recursive schema that
@@ -102,6 +111,7 @@ class OutputSchemas {
   #derive(schema: Zod, path: Path): Zod {
     const { def, bag } = schema._zod
     const { type, checks = [] } = def
+    this.replacesValues ||= REPLACING.has(type) || def["coerce"] === true
     const overwrite = checks.findLastIndex((check) => check._zod.def.check === "overwrite")
     const isPlainString = type === "string" && def["format"] === undefined
     if (TRANSFORMING.has(type) || (overwrite >= 0 && !isPlainString))

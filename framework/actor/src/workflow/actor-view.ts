@@ -1,5 +1,6 @@
 import { decodeState, encodeState } from "@lockstep/core"
 import type { ActorDefinition } from "../actor-class.ts"
+import { descriptorOf } from "../method-metadata.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -46,6 +47,62 @@ export function createActorView(
   })
 }
 
+/**
+ * The `this` of a workflow whose class has #private methods, which reject a proxy. It is a real instance, whose
+ * fields and prototype lead to the view.
+ */
+export class InstanceView {
+  readonly self: object
+  readonly #view: object
+  readonly #initialNames: ReadonlyArray<string>
+  #names: ReadonlyArray<string> = []
+
+  constructor(instance: object, view: object) {
+    this.self = Object.setPrototypeOf(instance, view)
+    this.#view = view
+    this.#initialNames = Object.keys(this.self)
+    this.#define(this.#initialNames)
+  }
+
+  /**
+   * Runs the workflow's code, or a condition on `actor`. No trap sees the code delete or define a field of an
+   * instance, so the view refuses that afterwards.
+   */
+  run<Result>(code: () => Result, actor?: object): Result {
+    if (actor !== undefined) this.#show(Object.keys(actor))
+    try {
+      return code()
+    } finally {
+      const changed = [...this.#names, ...Object.getOwnPropertyNames(this.self)].find(
+        (name) => Reflect.getOwnPropertyDescriptor(this.self, name)?.set === undefined,
+      )
+      if (changed === undefined) this.#show(this.#initialNames)
+      else {
+        this.#define(this.#initialNames)
+        Reflect.deleteProperty(this.#view, changed)
+      }
+    }
+  }
+
+  #show(names: ReadonlyArray<string>): void {
+    if (names.length !== this.#names.length || names.some((name, i) => name !== this.#names[i]))
+      this.#define(names)
+  }
+
+  #define(names: ReadonlyArray<string>): void {
+    for (const name of Reflect.ownKeys(this.self)) Reflect.deleteProperty(this.self, name)
+    for (const name of (this.#names = names))
+      Reflect.defineProperty(this.self, name, {
+        get: () => Reflect.get(this.#view, name),
+        set: (value) => {
+          Reflect.set(this.#view, name, value)
+        },
+        enumerable: true,
+        configurable: true,
+      })
+  }
+}
+
 /** Finds changes in those fields of an object that a condition has read. The other fields cost nothing. */
 export class FieldSnapshot {
   readonly #object: object
@@ -81,13 +138,4 @@ export class FieldSnapshot {
       return undefined // the field is not data
     }
   }
-}
-
-/** Returns an own or inherited property, without running its getter. */
-export function descriptorOf(
-  object: object | null | undefined,
-  name: string | symbol,
-): PropertyDescriptor | undefined {
-  if (object === null || object === undefined) return undefined
-  return Reflect.getOwnPropertyDescriptor(object, name) ?? descriptorOf(Reflect.getPrototypeOf(object), name)
 }

@@ -1,6 +1,16 @@
 import type { AnyNode, CallExpression } from "acorn"
-import { descriptorOf } from "./actor-view.ts"
-import { contains, FunctionSource, isFunction, nameOf, nodesIn, targetsOf } from "./function-source.ts"
+import { CURRENT_WORKFLOW_RULES } from "../execution-rules.ts"
+import { descriptorOf } from "../method-metadata.ts"
+import { type PrivateMethod, privateMethodsOf } from "../private-field.ts"
+import {
+  contains,
+  FunctionSource,
+  isFunction,
+  nameOf,
+  nodesIn,
+  targetsOf,
+  textOf,
+} from "./function-source.ts"
 
 // A replay evaluates no conditions, so it would lose a condition's change of a workflow's variable. JavaScript hides
 // those variables, so such a change can be found only in the condition's source. Replicas store the findings in
@@ -24,21 +34,39 @@ export const UNKNOWN_SOURCE: ConditionSource = {
 }
 
 /** Reads a condition, and the functions that it calls, as far as the class with this prototype declares them. */
-export function conditionSourceOf(condition: () => unknown, prototype: object): ConditionSource {
+export function conditionSourceOf(
+  condition: () => unknown,
+  prototype: object,
+  { callsPrivateMethods } = CURRENT_WORKFLOW_RULES,
+): ConditionSource {
   const text = textOf(condition)
+  const known = callsPrivateMethods ? knownWithPrivate : knownWithoutPrivate
   const byText = known.get(prototype) ?? new Map<string, ConditionSource>()
-  const found = byText.get(text) ?? readCondition(text, prototype)
+  const found =
+    byText.get(text) ??
+    readCondition(text, {
+      prototype,
+      privateMethods: callsPrivateMethods ? privateMethodsOf(prototype.constructor) : [],
+    })
   known.set(prototype, byText.set(text, found))
   return found
 }
 
 /** By class and source. The code's size limits this cache. */
-const known = new WeakMap<object, Map<string, ConditionSource>>()
+const knownWithPrivate = new WeakMap<object, Map<string, ConditionSource>>()
+const knownWithoutPrivate: typeof knownWithPrivate = new WeakMap()
 
-function readCondition(text: string, prototype: object): ConditionSource {
-  const readers = methodsOf(prototype).flatMap((method) => {
+/** The methods of an actor's class. */
+interface Owner {
+  readonly prototype: object
+  readonly privateMethods: ReadonlyArray<PrivateMethod>
+}
+
+function readCondition(text: string, owner: Owner): ConditionSource {
+  const methods = [...methodsOf(owner.prototype), ...owner.privateMethods.map((method) => method.text)]
+  const readers = methods.flatMap((method) => {
     const source = method.includes(text) ? FunctionSource.of(method) : undefined
-    return source?.functionsWith(text).map((node) => new SourceReader(source, prototype).read(node)) ?? []
+    return source?.functionsWith(text).map((node) => new SourceReader(source, owner).read(node)) ?? []
   })
   const alone = readers.length === 0 ? FunctionSource.of(text) : undefined
   if (alone !== undefined) readers.push(new SourceReader(alone, undefined).read(alone.root))
@@ -58,13 +86,13 @@ class SourceReader {
   usesVariable = false
   readonly #source: FunctionSource
   /** Set if the source is a method of the actor. If not, nothing is known about `this` and the outer variables. */
-  readonly #prototype: object | undefined
+  readonly #owner: Owner | undefined
   /** The functions that have been read, so that recursion ends. */
   readonly #seen: Set<unknown>
 
-  constructor(source: FunctionSource, prototype: object | undefined, seen = new Set<unknown>()) {
+  constructor(source: FunctionSource, owner: Owner | undefined, seen = new Set<unknown>()) {
     this.#source = source
-    this.#prototype = prototype
+    this.#owner = owner
     this.#seen = seen
   }
 
@@ -78,6 +106,7 @@ class SourceReader {
       }
       for (const target of targetsOf(node)) this.#readWrite(target, within)
       if (node.type === "MemberExpression") this.#readMethod(this.#memberOf(node)?.get)
+      for (const { text } of this.#privateMethodsOf(node)) this.#readText(text)
       const isReading = node.type === "CallExpression" ? this.#readCall(node, within) : this.#isPlain(node)
       if (!isReading) this.mayWrite = true
     }
@@ -97,6 +126,8 @@ class SourceReader {
     if (callee.type !== "MemberExpression") return this.#readCallee(callee, within)
     const { object } = callee
     const name = callee.computed ? undefined : nameOf(callee.property)
+    if (this.#isActor(object) && this.#privateMethodsOf(callee).some(({ isAccessor }) => !isAccessor))
+      return true
     if (this.#isActor(object)) return this.#readMethod(this.#memberOf(callee)?.value)
     if (this.#isGlobal(object) && nameOf(object) === "Math") return true
     if (this.#isGlobal(object) && name === "assign" && first && this.#isOuter(rootOf(first), within))
@@ -123,12 +154,23 @@ class SourceReader {
   /** A method sees none of the workflow's variables, except as its arguments. */
   #readMethod(method: unknown): boolean {
     if (typeof method !== "function") return false
-    if (this.#seen.has(method)) return true
-    const source = FunctionSource.of(textOf(method))
-    const seen = this.#seen.add(method)
-    if (source === undefined || new SourceReader(source, this.#prototype, seen).read(source.root).mayWrite)
-      this.mayWrite = true
+    this.#readText(textOf(method))
     return true
+  }
+
+  #readText(method: string): void {
+    if (this.#seen.has(method)) return
+    const source = FunctionSource.of(method)
+    const seen = this.#seen.add(method)
+    if (source === undefined || new SourceReader(source, this.#owner, seen).read(source.root).mayWrite)
+      this.mayWrite = true
+  }
+
+  /** A class and its superclass may each have a #private method of the name that the node reads. */
+  #privateMethodsOf(node: AnyNode): ReadonlyArray<PrivateMethod> {
+    if (node.type !== "MemberExpression" || node.property.type !== "PrivateIdentifier") return []
+    const { name } = node.property
+    return this.#owner?.privateMethods.filter((method) => method.name === name) ?? []
   }
 
   /** Returns false for a node that runs unknown code without a call, or may advance an iterator. */
@@ -147,7 +189,7 @@ class SourceReader {
 
   /** The variables of a module are not the run's, and a replay would not reset them. */
   #isRunVariable(node: AnyNode, within: AnyNode): boolean {
-    const mayBeOwn = this.#prototype === undefined || this.#source.variableOf(node) !== undefined
+    const mayBeOwn = this.#owner === undefined || this.#source.variableOf(node) !== undefined
     return mayBeOwn && this.#isOuter(node, within)
   }
 
@@ -171,7 +213,7 @@ class SourceReader {
   }
 
   #isActor(node: AnyNode): boolean {
-    if (node.type !== "ThisExpression" || this.#prototype === undefined) return false
+    if (node.type !== "ThisExpression" || this.#owner === undefined) return false
     return this.#source.variableOf(node)?.scope === this.#source.root
   }
 
@@ -192,7 +234,7 @@ class SourceReader {
 
   #memberOf(node: AnyNode & { type: "MemberExpression" }): { get?: unknown; value?: unknown } | undefined {
     const name = this.#isActor(node.object) && !node.computed ? nameOf(node.property) : undefined
-    return name === undefined ? undefined : descriptorOf(this.#prototype, name)
+    return name === undefined ? undefined : descriptorOf(this.#owner?.prototype, name)
   }
 }
 
@@ -209,10 +251,6 @@ function methodsOf(prototype: object | null): ReadonlyArray<string> {
     typeof value === "function" && name !== "constructor" ? [textOf(value)] : [],
   )
   return [...own, ...methodsOf(Reflect.getPrototypeOf(prototype))]
-}
-
-function textOf(code: unknown): string {
-  return Function.prototype.toString.call(code)
 }
 
 function setOf(words: string): ReadonlySet<unknown> {

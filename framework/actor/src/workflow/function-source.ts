@@ -1,4 +1,4 @@
-import { type AnyNode, type Options, parseExpressionAt, Parser } from "acorn"
+import { type AnyNode, type Options, parseExpressionAt, Parser, tokTypes, type TokenType } from "acorn"
 import { fullAncestor } from "acorn-walk"
 
 /** A variable, a parameter, or the `this` or `arguments` of a function. */
@@ -66,6 +66,54 @@ export class StatementParser extends Parser {
       return parser.parseStatement()
     })
   }
+}
+
+/** Skips the function's body, because a program reads the parameters of all methods when it starts. */
+class ParameterParser extends Parser {
+  declare private readonly next: () => void
+  declare private readonly parseBindingList: (
+    close: TokenType,
+    allowEmpty: false,
+    allowTrailingComma: true,
+  ) => Array<AnyNode>
+
+  static listOf(source: string): ReadonlyArray<AnyNode> {
+    const parser = new ParameterParser(OPTIONS, source.slice(source.indexOf("(") + 1))
+    parser.next()
+    return parser.parseBindingList(tokTypes.parenR, false, true)
+  }
+}
+
+/** Returns the parameters of a method. Returns none if the parser cannot read them. */
+export function parametersOf(method: unknown): ReadonlyArray<AnyNode> {
+  return (
+    (typeof method === "function" && unlessUnreadable(() => ParameterParser.listOf(textOf(method)))) || []
+  )
+}
+
+/** A member of a class, with the source of that class. */
+interface ClassMember {
+  readonly node: AnyNode
+  readonly text: string
+}
+
+/** Returns the members of a class and its superclasses. To save time, skips a class whose source lacks `hint`. */
+export function classMembersOf(owner: unknown, hint?: RegExp): ReadonlyArray<ClassMember> {
+  if (typeof owner !== "function" || owner === Function.prototype) return []
+  const text = textOf(owner)
+  const root =
+    hint?.test(text) === false ? undefined : unlessUnreadable(() => parseExpressionAt(text, 0, OPTIONS))
+  const nodes = root?.type === "ClassExpression" ? root.body.body : root === undefined ? [] : [root]
+  return [...nodes.map((node) => ({ node, text })), ...classMembersOf(Object.getPrototypeOf(owner), hint)]
+}
+
+/** A class that is compiled to a function has that function as its only member. */
+export function isConstructor(member: AnyNode): boolean {
+  return member.type === "MethodDefinition" ? member.kind === "constructor" : isFunction(member)
+}
+
+export function textOf(code: unknown): string {
+  return Function.prototype.toString.call(code)
 }
 
 /** Returns a node and all nodes below it. Each comes after its children. */
@@ -138,7 +186,7 @@ function leavesOf(pattern: AnyNode | null | undefined): ReadonlyArray<AnyNode> {
   return pattern.type === "RestElement" ? leavesOf(pattern.argument) : [pattern]
 }
 
-function unlessUnreadable(parse: () => AnyNode): AnyNode | undefined {
+function unlessUnreadable<Parsed>(parse: () => Parsed): Parsed | undefined {
   try {
     return parse()
   } catch (cause) {

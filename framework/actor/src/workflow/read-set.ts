@@ -1,5 +1,5 @@
 import type { ReadKind, ReadListener } from "../read-only-view.ts"
-import { descriptorOf } from "./actor-view.ts"
+import { descriptorOf } from "../method-metadata.ts"
 
 /** One read of an actor's state. It holds no object of that state. */
 interface Read {

@@ -1,10 +1,12 @@
 import { InvalidArgument } from "@lockstep/core"
 import type { ActorClass } from "../actor-class.ts"
 import { checkActorKey } from "../client.ts"
+import { ownMembersHandler } from "../context-members.ts"
 import { defineActor } from "../definition.ts"
 import { type Duration, DURATION_HINT, millisecondsOf, TIME_MS_MAX } from "../duration.ts"
 import { checkIdempotencyKey } from "../idempotency.ts"
 import type { ActorLogger } from "../logger.ts"
+import { definitionUnder } from "../method-lookup.ts"
 import { RandomStream } from "../random-stream.ts"
 import { stepArgumentsOf } from "./step-arguments.ts"
 import { stepError } from "./step-outcome.ts"
@@ -41,8 +43,34 @@ export interface ContextHost extends TaskHost {
   addCompensation(task: Task): void
 }
 
-/** The context of one execution of a run. It only creates tasks. */
-export class StepFactory implements WorkflowContext {
+/** Returns the context of one execution of a run. */
+export function createWorkflowContext(host: ContextHost, run: RunIdentity): WorkflowContext {
+  const context = new StepFactory(host, run)
+  return host.rules.bindsContext ? new Proxy<StepFactory>(context, OWN_MEMBERS) : context
+}
+
+const OWN_MEMBERS = ownMembersHandler(
+  Object.keys({
+    id: true,
+    key: true,
+    version: true,
+    callerName: true,
+    now: true,
+    log: true,
+    random: true,
+    uuid: true,
+    actor: true,
+    sleep: true,
+    until: true,
+    run: true,
+    all: true,
+    race: true,
+    undo: true,
+  } satisfies Record<keyof WorkflowContext, true>),
+)
+
+/** The members of a run's context. It only creates tasks. */
+class StepFactory implements WorkflowContext {
   readonly id: string
   readonly key: string
   readonly version: number
@@ -90,7 +118,7 @@ export class StepFactory implements WorkflowContext {
         `a workflow can call ${type} only if it has \`messaging: true\`. Otherwise call it in context.run()`,
       )
     const methods: Record<string, (...args: Array<unknown>) => unknown> = {}
-    for (const member of definition.members.values())
+    for (const member of definitionUnder(this.#host.rules, definition).members.values())
       methods[member.name] = (...given) => {
         const args = asStepError(() => stepArgumentsOf(member, given, idempotencyKey, this.#host.rules))
         return this.#step({

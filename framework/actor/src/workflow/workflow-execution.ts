@@ -4,16 +4,18 @@ import { Admission } from "../admission.ts"
 import { decodeResult } from "../arguments.ts"
 import { type ActorLogger, type ActorLogLine, createLogger } from "../logger.ts"
 import { isActorError } from "../outcome.ts"
+import { hasPrivateMethods } from "../private-field.ts"
 import { ignoreRejection, isThenable } from "../promise.ts"
 import { tryReadOnly } from "../read-only-view.ts"
 import { callMethod } from "../rehydrate.ts"
-import { createActorView, FieldSnapshot, type WatchedActor } from "./actor-view.ts"
+import { copyOfActor } from "../row.ts"
+import { createActorView, FieldSnapshot, InstanceView, type WatchedActor } from "./actor-view.ts"
 import { type ConditionSource, conditionSourceOf, UNKNOWN_SOURCE } from "./condition-source.ts"
 import { type FilledDefaults, filledDefaultsOf } from "./filled-defaults.ts"
 import { StackProbe } from "./finally-block.ts"
 import type { ReadSet } from "./read-set.ts"
 import { earlierDigestsOf } from "./step-arguments.ts"
-import { type ContextHost, isGenerator, type RunIdentity, StepFactory } from "./step-factory.ts"
+import { type ContextHost, createWorkflowContext, isGenerator, type RunIdentity } from "./step-factory.ts"
 import {
   decodeSettled,
   encodeSettled,
@@ -129,6 +131,8 @@ export class WorkflowExecution implements ContextHost {
   /** The branch whose code runs, or ran last. */
   #branch: Branch | undefined
   #mayHaveChangedVariable = false
+  /** Set if the code needs a real instance as `this`. */
+  readonly #instance: InstanceView | undefined
   /** The view or the copy of the actor, while a condition runs. */
   #actor: object | undefined
   /** The fields that the running condition has read, if it may write. */
@@ -162,7 +166,7 @@ export class WorkflowExecution implements ContextHost {
       ambient: this.#ambientOf(run.id),
       describe: () => `the workflow ${member.target}`,
     }
-    const self = createActorView(
+    const view = createActorView(
       definition,
       (name) => {
         if (name !== undefined) this.#fields?.note(name)
@@ -177,7 +181,11 @@ export class WorkflowExecution implements ContextHost {
       this.argumentsProblem = ADMISSION.validate({ definition, member, rules: CURRENT_RULES }, args)?.detail
       this.#filledDefaults = filledDefaultsOf(decode(run.args), args)
     }
-    this.#root = new Branch(this, bodyOf(member, workflow, self, [...args, new StepFactory(this, run)]))
+    const needsInstance = run.rules.callsPrivateMethods && hasPrivateMethods(definition.actorClass)
+    const instance = needsInstance ? copyOfActor(definition, undefined) : undefined
+    this.#instance = instance && new InstanceView(instance, view)
+    const self = this.#instance?.self ?? view
+    this.#root = new Branch(this, bodyOf(member, workflow, self, [...args, createWorkflowContext(this, run)]))
   }
 
   get isCompensating(): boolean {
@@ -263,9 +271,11 @@ export class WorkflowExecution implements ContextHost {
     if (spec.kind !== "until") return undefined
     invariant(this.open.has(number), "only the condition of an open step is evaluated")
     const source = this.#entryRules.refusesWritingConditions
-      ? conditionSourceOf(spec.condition, this.#definition.actorClass.prototype)
+      ? conditionSourceOf(spec.condition, this.#definition.actorClass.prototype, this.rules)
       : UNKNOWN_SOURCE
-    const evaluation = { condition: () => spec.condition(), source, number, nowMs }
+    // No trap sees a condition list the fields of an instance.
+    if (this.#instance !== undefined) reads?.note(actor.current, "keys")
+    const evaluation = { condition: () => this.#withSelf(() => spec.condition()), source, number, nowMs }
     // A condition that the view cannot serve runs again, so it must not have changed a variable.
     const mayRepeat = !source.mayChangeVariable && source.changedVariable === undefined
     const viewed = mayRepeat ? this.#checkView(evaluation, actor.current, reads) : undefined
@@ -441,7 +451,9 @@ export class WorkflowExecution implements ContextHost {
     this.#branch = branch
     this.#isInBody = true
     const result = this.#guarded(this.#site, () => {
-      const next = "error" in input ? generator.throw(input.error) : generator.next(input.value)
+      const next = this.#withSelf(() =>
+        "error" in input ? generator.throw(input.error) : generator.next(input.value),
+      )
       if (next.done !== true && !(next.value instanceof TaskRequest))
         this.#refuse("write `yield*` before a step, with the star. A promise belongs in context.run()")
       if (this.#created.some(isUnused))
@@ -454,6 +466,10 @@ export class WorkflowExecution implements ContextHost {
     if (this.#fault !== undefined) return this.#fault
     const { done, value } = result.value
     return done === true ? { value } : (value as TaskRequest).task // checked above
+  }
+
+  #withSelf<Result>(code: () => Result): Result {
+    return this.#instance === undefined ? code() : this.#instance.run(code, this.#actor)
   }
 
   /** Describes an error, unless code has meant it as an answer. The error's getters are the workflow's code. */

@@ -8,6 +8,7 @@ import { print, printStderr, shutdownSignal } from "../subcommand.ts"
 import { type GateOptions, runGate } from "./gate.ts"
 import { GroupWatch } from "./group-watch.ts"
 import { checkLeavingClasses } from "./moved-classes.ts"
+import { describeOverrides } from "./overrides.ts"
 import { checkRollable, type GroupUpgrade, knownClassesOf, planUpgrade, previousReleaseOf } from "./plan.ts"
 import { checkRestartTemplate, Restarter } from "./restart.ts"
 import { outdatedReplicas, Rollout } from "./rollout.ts"
@@ -41,6 +42,8 @@ export async function upgradeProject(options: UpgradeOptions): Promise<void> {
   checkAcceptedMethods(options.accept, knownClassesOf(groups, target.project.actors))
   for (const group of groups) {
     checkRollable(group)
+    const overrides = describeOverrides(group.deployment.classes.actors, group.before.replicas)
+    if (overrides !== undefined) printStderr(group.label + overrides)
     await checkClassChanges(group, { old: options.old, project: target.project.actors })
   }
   warnOfOtherEngine(groups)

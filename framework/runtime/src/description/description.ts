@@ -88,7 +88,8 @@ function untypedParametersOf(member: ActorMethod, types: unknown): ReadonlyArray
   const isUnclear = lastParameter === "either"
   const takesContext = lastParameter === "context" || (isUnclear && last?.isContext === true)
   // A name such as `c` or `_` may be the context's, which a method receives if the call leaves it out.
-  const mayTakeContext = isUnclear && !takesContext && /^(.{0,2}|_.*)$/.test(last?.name ?? "")
+  const mayTakeContext =
+    lastParameter === "optional" || (isUnclear && !takesContext && /^(.{0,2}|_.*)$/.test(last?.name ?? ""))
   return Array.from({ length: takesContext ? parameters - 1 : parameters }, (_, i) => ({
     name: names(i),
     schema: schemaOfDesignType(Array.isArray(types) ? types[i] : undefined),

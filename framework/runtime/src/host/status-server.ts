@@ -68,6 +68,7 @@ export function replicaReportOf(
     actsOnRuns: true,
     followsPlacement: true,
     routesByTags: true,
+    inheritsOptions: true,
     workflows: Object.fromEntries(actors.map(defineActor).flatMap(workflowVersionsOf)),
     splits: true,
     ...(splitObstacle && { splitObstacle }),

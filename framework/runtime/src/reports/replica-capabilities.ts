@@ -7,6 +7,8 @@ import type { ReplicaReport } from "./replica-report.ts"
 const REPLICA_CAPABILITIES = {
   /** Since 0.0.2. Also false until the log records an active build, and in modes that record none. */
   BuildCutover: ({ partitions }) => partitions.every(({ build }) => build !== undefined),
+  /** Since 0.3.0. On earlier replicas, an override has only the options of its own decorator. */
+  Inheritance: ({ inheritsOptions }) => inheritsOptions === true,
   /** Since 0.2.0. Earlier replicas report neither their CPU time nor their busiest actors. */
   Load: ({ usage }) => usage !== undefined,
   /** Since 0.2.0, like `RunActions`. Earlier replicas take the operator's imports and edits for forgeries. */

@@ -82,6 +82,8 @@ export interface ReplicaReport {
   readonly actsOnRuns?: true
   /** Whether the replica supports placement tags. Absent before 0.2.0. */
   readonly routesByTags?: true
+  /** Whether overrides inherit `allow` and schemas. Absent before 0.3.0. */
+  readonly inheritsOptions?: true
   /** Whether the replica can take part in a placed group. Absent before 0.2.0. */
   readonly followsPlacement?: true
   /** Whether the replica can take part in a split. Absent before 0.2.0. */

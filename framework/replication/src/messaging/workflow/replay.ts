@@ -4,6 +4,7 @@ import {
   determinismGuard,
   type ExecutionOutput,
   formatRunId,
+  methodUnder,
   type RecordedStep,
   WorkflowExecution,
   type WorkflowRules,
@@ -116,10 +117,11 @@ function createLiveRun(
     return `the run has version ${version}, but the code has only version ${member.workflow.version} of ${member.target}`
   const [id, args] = [formatRunId({ group, type, key, token }), Buffer.from(run.args, "latin1")]
   const identity = { id, key, version, callerName, args, rules }
-  const execution = new WorkflowExecution(definition, member, identity, entryRules)
+  const method = methodUnder(rules, member)
+  const execution = new WorkflowExecution(definition, method, identity, entryRules)
   if (execution.argumentsProblem !== undefined)
     return `the run's arguments no longer fit ${member.target}: InvalidArgument: ${execution.argumentsProblem}`
-  return { execution, member, deadlines: new Map(), labels: new Set() }
+  return { execution, member: method, deadlines: new Map(), labels: new Set() }
 }
 
 type Decision = ExecutionOutput & { readonly _tag: "Begin" | "Abort" }

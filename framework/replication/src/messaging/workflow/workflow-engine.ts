@@ -12,6 +12,7 @@ import {
   hasWorkflows,
   isSampled,
   limitOutcome,
+  methodUnder,
   outlet,
   parseRunId,
   ReadSet,
@@ -255,7 +256,8 @@ export class WorkflowEngine implements WorkflowHooks {
   /** Once the code has lost a workflow, its runs keep the `allow` list with which they began. */
   #denialReason(run: Run, client: string): string | undefined {
     const { definitions, callers } = this.#options
-    const member = definitions.get(run.type)?.members.get(run.member)
+    const found = definitions.get(run.type)?.members.get(run.member)
+    const member = found && methodUnder(workflowRulesOf(this.#entry.semantics), found)
     if (!this.#outbox.rescuesRuns)
       return member ? accessDenialReason(member, client, callers) : "the code no longer has this workflow"
     if (member?.workflow !== undefined) return accessDenialReason(member, client, callers)

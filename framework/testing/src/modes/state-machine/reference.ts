@@ -363,7 +363,12 @@ export class ReferenceExecutor {
     context.begin({ ...position, routes: outbox?.routes, hasOpenRuns }, target, target)
     const output = outcomeOf(() =>
       runAsCommand(context, () =>
-        callMethodWithRollback(definition, member, actor, withContext(member, args(), context)),
+        callMethodWithRollback(
+          definition,
+          member,
+          actor,
+          withContext(member, args(), CommandContext.argumentOf(context)),
+        ),
       ),
     )
     context.end()
