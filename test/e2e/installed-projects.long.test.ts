@@ -50,7 +50,7 @@ describe("a NestJS 11 project", () => {
     expect(printed).toContain("created  src/actors.spec.ts")
     expect(printed).toContain("kept     tsconfig.json")
     const results = JSON.parse(await shell(nest, "npm test --silent -- --runInBand --json"))
-    expect(results).toMatchObject({ numPassedTestSuites: 4, numPassedTests: 16, numTotalTests: 16 })
+    expect(results).toMatchObject({ numPassedTestSuites: 4, numPassedTests: 17, numTotalTests: 17 })
   })
 
   it("compiles, and then runs with one copy of Lockstep and one of Yjs", async () => {

@@ -4,6 +4,7 @@ import os from "node:os"
 import timers from "node:timers"
 import { localiseStructuredClone, patchProperty, undoPatchesOfEarlierRealm } from "./realm.ts"
 import { superviseProcess } from "./async-scope.ts"
+import { suspendFakeClock, withoutFakeClock } from "./fake-clock.ts"
 import { UTC_METHODS, utcArgumentOf, withZone } from "./utc-date.ts"
 import {
   type DefaultArguments,
@@ -59,11 +60,12 @@ export const determinismGuard = {
     if (installed) return
     installed = true
     undoPatchesOfEarlierRealm()
-    patchGlobals()
+    withoutFakeClock(patchGlobals)
     localiseStructuredClone()
   },
 
   enter(where: DescribeCommand, sources?: Ambient): void {
+    restoreFakeClock ??= suspendFakeClock() // fakes would hide the wrappers
     running = where
     if (ambient !== sources) ambient = sources
     violation = undefined
@@ -75,6 +77,7 @@ export const determinismGuard = {
    */
   leave(): Nondeterminism | undefined {
     running = undefined
+    resumeFakeClock()
     return violation
   },
 
@@ -127,6 +130,7 @@ export const determinismGuard = {
   /** Stops guarding a command that will never return, whichever copy of the framework runs it. */
   abandon(): void {
     for (const exchange of copies) exchange(undefined)
+    resumeFakeClock()
   },
 
   /** Runs code with the console muted, for replaying commands that have already logged their output. */
@@ -249,6 +253,7 @@ let running: DescribeCommand | undefined
 /** Valid only while `running` is set. */
 let ambient: Ambient | undefined
 let violation: Nondeterminism | undefined
+let restoreFakeClock: (() => void) | undefined
 
 /**
  * One function for each copy of the framework, which replaces its running command and returns the previous one. A
@@ -263,6 +268,11 @@ copies.push((next) => {
   running = next
   return previous
 })
+
+function resumeFakeClock(): void {
+  restoreFakeClock?.()
+  restoreFakeClock = undefined
+}
 
 function refuse(call: string, remedy: string): never {
   const error = new Nondeterminism(call, running?.() ?? "a command", remedy)

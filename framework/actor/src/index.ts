@@ -43,6 +43,7 @@ export {
 } from "./execution-rules.ts"
 export type { ActorToExecute, ExecutionRequest, ExecutionResult } from "./execution.ts"
 export { Executor } from "./executor.ts"
+export { withoutFakeClock } from "./fake-clock.ts"
 export {
   type Ambient,
   determinismGuard,

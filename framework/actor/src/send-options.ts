@@ -1,4 +1,4 @@
-import { InvalidArgument } from "@lockstep/core"
+import { InvalidArgument, inheritsFromDate } from "@lockstep/core"
 import { type Duration, DURATION_HINT, millisecondsOf, TIME_MS_MAX } from "./duration.ts"
 import type { TimerSchedule } from "./messaging.ts"
 
@@ -61,12 +61,12 @@ export function checkTimerName(target: string, name: unknown): void {
 }
 
 function timeOf(at: unknown): number | undefined {
-  const ms = at instanceof Date ? at.getTime() : at
+  const ms = inheritsFromDate(at) ? at.getTime() : at
   return typeof ms === "number" ? millisecondsOf(ms) : undefined
 }
 
 function describe(value: unknown): string {
   if (typeof value === "string") return JSON.stringify(value.slice(0, 80))
-  if (value instanceof Date) return Number.isNaN(value.getTime()) ? "an invalid Date" : "a Date"
+  if (inheritsFromDate(value)) return Number.isNaN(value.getTime()) ? "an invalid Date" : "a Date"
   return typeof value === "number" ? String(value) : `a value of type ${typeof value}`
 }

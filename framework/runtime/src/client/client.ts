@@ -48,6 +48,7 @@ import type { EventSubscription } from "../events/subscription.ts"
 import { listKeys } from "./key-listing.ts"
 import { failedCalleeOf, retry } from "./retry.ts"
 import { RunHandles, type SendToRun } from "./run-handles.ts"
+import { realTime } from "../timing/real-time.ts"
 import { declareActor } from "../description/declaration.ts"
 import type { CallRequest } from "./pending-call.ts"
 
@@ -220,7 +221,7 @@ export function createClient(backend: ClientBackend): Client {
   /** A class that this client has used, and whose mode cannot observe convergence. */
   let unobservable: ActorClass | undefined
   let isClosed = false
-  const [closing, runs] = [new AbortController(), new RunHandles()]
+  const [closing, runs] = [new AbortController(), new RunHandles(realTime)]
   const handleOf = startedRunOf.bind(undefined, backend, runs)
   const end = (): Promise<void> => {
     isClosed = true

@@ -18,6 +18,7 @@ import type { ClientBackend, GroupBackend } from "./client.ts"
 import { sumClientCounts } from "../telemetry/metrics/client-counts.ts"
 import type { GroupClient } from "./group-client.ts"
 import { type InheritedSession, joinSessions, NotConverged } from "./session.ts"
+import { TIMER_MS_MAX } from "../timing/real-time.ts"
 
 interface RouterOptions {
   readonly defaultGroup: GroupName
@@ -307,8 +308,6 @@ export class GroupRouter implements ClientBackend {
   }
 }
 
-/** The longest delay that a timer accepts. */
-const TIMER_MS_MAX = 2 ** 31 - 1
 /** Bounds the names that a faulty replica can make a client try. */
 const ANNOUNCED_MAX = 64
 

@@ -26,6 +26,7 @@ import {
 import { awaitRun } from "@lockstep/replication"
 import type { EventSource } from "../events/event-source.ts"
 import { Watches } from "../events/watches.ts"
+import type { realTime } from "../timing/real-time.ts"
 
 /** The way to a run's group. */
 export interface SendToRun {
@@ -41,7 +42,12 @@ export class RunHandles {
   readonly #waits = new Set<() => void>()
   /** The polls whose timers have fired in this turn of the event loop. */
   readonly #due: Array<() => void> = []
+  readonly #timers: typeof realTime
   #isClosed = false
+
+  constructor(timers: typeof realTime = globalThis) {
+    this.#timers = timers
+  }
 
   /** `start` is the workflow's method, if the caller has the class. Throws InvalidArgument for an invalid id. */
   handleOf<Result>(id: string, send: SendToRun, start?: ActorMethod): RunHandle<Result> {
@@ -85,12 +91,12 @@ export class RunHandles {
     if (this.#isClosed) throw waitClosedError(id)
     const { promise, resolve, reject } = Promise.withResolvers<RunStatus>()
     const [onAbort, onClose] = [(): void => reject(signal?.reason), (): void => reject(waitClosedError(id))]
-    const sinceMs = performance.now()
+    const sinceMs = this.#timers.performance.now()
     let timer: NodeJS.Timeout | undefined
     let unwatch: (() => void) | undefined
     const pollLater = (): void => {
-      if (this.#waits.has(onClose))
-        timer = setTimeout(() => this.#soon(poll), pollDelayMs(performance.now() - sinceMs))
+      const delayMs = pollDelayMs(this.#timers.performance.now() - sinceMs)
+      if (this.#waits.has(onClose)) timer = this.#timers.setTimeout(() => this.#soon(poll), delayMs)
     }
     const poll = (): void => {
       if (this.#waits.has(onClose)) unwatch = watch(query)
@@ -109,7 +115,7 @@ export class RunHandles {
     try {
       return await promise
     } finally {
-      clearTimeout(timer)
+      this.#timers.clearTimeout(timer)
       unwatch?.()
       this.#waits.delete(onClose)
       signal?.removeEventListener("abort", onAbort)
@@ -118,7 +124,8 @@ export class RunHandles {
 
   /** The client sends a batch after each timer's callback. Polls that start together share one log entry instead. */
   #soon(poll: () => void): void {
-    if (this.#due.push(poll) === 1) setImmediate(() => this.#due.splice(0).forEach((each) => each()))
+    if (this.#due.push(poll) === 1)
+      this.#timers.setImmediate(() => this.#due.splice(0).forEach((each) => each()))
   }
 }
 

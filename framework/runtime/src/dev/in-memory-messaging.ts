@@ -16,6 +16,7 @@ import type { GroupAssignment } from "../group/class-split.ts"
 import type { InMemoryCall, InMemoryResult } from "./in-memory-runners.ts"
 import { InMemoryWorkflows } from "./in-memory-workflows.ts"
 import { SkippedTime } from "../timing/clock-offsets.ts"
+import { realTime, TIMER_MS_MAX } from "../timing/real-time.ts"
 
 /** The parts of an in-memory client that its messages need. */
 interface MessagingHost {
@@ -50,15 +51,19 @@ export class InMemoryMessaging {
   readonly #groupOfClass: ReadonlyMap<string, GroupName>
   /** The deliveries that wait for their actors, or whose asynchronous handlers are running. */
   readonly #started = new WeakSet<Delivery>()
+  readonly #skipped = new SkippedTime()
+  /** Set from a fake alarm until the next call. The test is advancing its timers, and has skipped the time up to here. */
+  #skippedToMs: number | undefined
   #isDelivering = false
   #isClosed = false
   #poll: NodeJS.Timeout | undefined
+  #cancelAlarm: (() => void) | undefined
 
   constructor(host: MessagingHost) {
     const { definitions, client, groups } = host
     const place = { group: GroupName("main"), partition: Partition(0), partitions: 1, logId: "memory" }
     this.#host = host
-    const skipped = new SkippedTime()
+    const skipped = this.#skipped
     this.outbox = new TransactionalOutbox({
       ...place,
       quorum: 1,
@@ -82,6 +87,7 @@ export class InMemoryMessaging {
 
   /** Returns the outcome of a call for a run's status or cancellation. Returns undefined for any other call. */
   answer(call: Pick<InMemoryCall, "type" | "key" | "member" | "args">): Uint8Array | undefined {
+    this.#skippedToMs = undefined
     const { workflows } = this
     if (workflows === undefined || !RUN_METHODS.has(call.member)) return undefined
     const [writer, { client }] = [new ByteWriter(), this.#host]
@@ -101,21 +107,42 @@ export class InMemoryMessaging {
     if (this.#isDelivering || this.#isClosed) return
     this.#isDelivering = true
     try {
+      if (this.#skippedToMs !== undefined && this.#host.clock() > this.#skippedToMs)
+        this.#skipped.add(this.#skippedToMs, (this.#skippedToMs = this.#host.clock()))
       while (this.#startReady() || this.#fireTimers()) continue
     } finally {
       this.#isDelivering = false
     }
-    if (this.outbox.timers.size + this.outbox.runs.openCount === 0 || this.#poll !== undefined) return
-    this.#poll = setTimeout(() => {
-      this.#poll = undefined
-      this.deliver()
-    }, CLOCK_POLL_MS).unref()
+    this.#setAlarm()
+    if (this.outbox.timers.size + this.outbox.runs.openCount === 0) return
+    this.#poll ??= realTime
+      .setTimeout(() => {
+        this.#poll = undefined
+        this.deliver()
+      }, CLOCK_POLL_MS)
+      .unref()
   }
 
   close(): void {
     this.#isClosed = true
-    clearTimeout(this.#poll)
+    realTime.clearTimeout(this.#poll)
+    this.#cancelAlarm?.()
     this.workflows?.close()
+  }
+
+  /** Sets a timer that a test may have faked, so that advancing its clock runs the work that becomes due. */
+  #setAlarm(): void {
+    this.#cancelAlarm?.()
+    const { timers, runs } = this.outbox
+    const dueMs = Math.min(timers.next?.dueMs ?? Infinity, runs.dueMs ?? Infinity)
+    if (dueMs === Infinity || timers.size + runs.openCount === 0) return
+    const leftMs = Math.ceil(dueMs - this.#host.clock())
+    const ring = (): void => {
+      if ("clock" in setTimeout && runs.openCount > 0) this.#skippedToMs ??= dueMs
+      this.deliver()
+    }
+    const alarm = setTimeout(ring, leftMs > 0 ? Math.min(leftMs, TIMER_MS_MAX) : CLOCK_POLL_MS)
+    this.#cancelAlarm = clearTimeout.bind(undefined, alarm.unref()) // the test may change clocks before then
   }
 
   /** Returns whether a timer or a run was due, or an effect has ended. */

@@ -12,6 +12,7 @@ import { PRINTING_OBSERVER } from "./actor-log-printer.ts"
 import { describeFailedAttempt } from "./messaging-notices.ts"
 import { nextStopMsOf } from "./run-stops.ts"
 import type { SkippedTime } from "../timing/clock-offsets.ts"
+import { realTime } from "../timing/real-time.ts"
 
 interface InMemoryWorkflowsOptions {
   readonly outbox: TransactionalOutbox
@@ -67,7 +68,7 @@ export class InMemoryWorkflows {
   now(): number {
     const { outbox, clock, skipped } = this.#options
     // The real time is read before and after, so that a pause of this process cannot pass for a jump.
-    const [beforeMs, clockMs, afterMs] = [performance.now(), clock(), performance.now()]
+    const [beforeMs, clockMs, afterMs] = [realTime.performance.now(), clock(), realTime.performance.now()]
     const hasJumped = outbox.runs.openCount > 0 && clockMs - afterMs > this.#skewMs + JUMP_MS
     // The time stands still during an effect, so a run can end within the jump and at its very start.
     if (hasJumped) skipped.add(this.#nowMs + (this.#runningCount > 0 ? 0 : 1), clockMs)
@@ -102,12 +103,14 @@ export class InMemoryWorkflows {
   #poll(): ReadonlyArray<EffectReport> {
     let proposed: ReadonlyArray<EffectReport> = []
     this.#scheduler.poll({
-      nowMs: performance.now(),
+      nowMs: realTime.performance.now(),
       position: this.#seq,
       committed: this.#seq,
       // The signal's listeners may call the client, so they must not run inside a step.
       emit: (output) =>
-        output._tag === "RunEffect" ? this.#run(output) : queueMicrotask(() => this.#runner.abort(output.id)),
+        output._tag === "RunEffect"
+          ? this.#run(output)
+          : realTime.queueMicrotask(() => this.#runner.abort(output.id)),
       hasRoom: () => true,
       propose: ({ reports }) => void (proposed = reports),
     })

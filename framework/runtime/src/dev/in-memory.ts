@@ -52,7 +52,7 @@ export interface CallAttempt {
 
 /** Options for an in-memory client. */
 export interface InMemoryOptions {
-  /** Returns the time in milliseconds since the Unix epoch. Default: the system clock. */
+  /** Returns the time in milliseconds since the Unix epoch. Default: `Date.now()`, which a test may fake. */
   readonly clock?: () => number
   /**
    * The caller's name. Actors see it as `context.callerName`, and their `allow` access rules are checked
@@ -109,7 +109,7 @@ export function createInMemoryClient(
   actors: ReadonlyArray<ActorClass>,
   options: InMemoryOptions = {},
 ): Client {
-  const { clock = Date.now, isUndecided = () => false } = options
+  const { clock = () => Date.now(), isUndecided = () => false } = options
   const client = options.callerName === undefined ? CALLER : `${options.callerName}--${CALLER}`
   const definitions = defineActors(actors)
   const group = groupOf(definitions)

@@ -20,6 +20,7 @@ import {
 import { ActorError } from "@lockstep/core"
 import type { ReplicaInput, ReplicaOutput } from "@lockstep/replication"
 import { hideSecrets } from "../reports/secrets.ts"
+import { realTime, TIMER_MS_MAX } from "../timing/real-time.ts"
 
 export type EffectRequest = Extract<ReplicaOutput, { readonly _tag: "RunEffect" }>
 export type EffectEnded = Extract<ReplicaInput, { readonly _tag: "EffectEnded" }>
@@ -70,7 +71,7 @@ export class EffectRunner {
     })
     this.#running.set(request.id, attempt)
     if (this.#isClosed) attempt.abort(namedError("AbortError", "the replica is stopping"))
-    queueMicrotask(() => attempt.start())
+    realTime.queueMicrotask(() => attempt.start())
   }
 
   /** Aborts the attempt's signal. The attempt is still awaited, because it may succeed. */
@@ -91,8 +92,6 @@ export class EffectRunner {
   }
 }
 
-/** A longer delay makes `setTimeout` fire at once. */
-const TIMER_MS_MAX = 2 ** 31 - 1
 const NAME_LENGTH_MAX = 256
 const MESSAGE_LENGTH_MAX = 1000
 

@@ -9,6 +9,7 @@ import {
   type ServedEvents,
 } from "@lockstep/replication"
 import { type EventLink, type EventListener, type EventSource, OTHER_SUBSCRIPTIONS } from "./event-source.ts"
+import { realTime } from "../timing/real-time.ts"
 
 /** Serves the events of an outbox in this process, as if every voter of one partition had that outbox. */
 export class InMemoryEventSource implements EventSource {
@@ -38,7 +39,7 @@ export class InMemoryEventSource implements EventSource {
   /** Call it after each `seal()` of the outbox. */
   afterStep(): void {
     for (const [voter, server] of this.#servers)
-      if (server.held > 0) this.#deliver(voter, server.poll(this.#served, performance.now()))
+      if (server.held > 0) this.#deliver(voter, server.poll(this.#served, realTime.performance.now()))
   }
 
   votesFor(): number {
@@ -46,7 +47,7 @@ export class InMemoryEventSource implements EventSource {
   }
 
   defer(task: () => void): void {
-    queueMicrotask(task)
+    realTime.queueMicrotask(task)
   }
 
   open(subscription: number, listener: EventListener): EventLink {
@@ -55,7 +56,10 @@ export class InMemoryEventSource implements EventSource {
       carryOut: (output) => {
         if (output._tag !== "Poll") return
         const server = this.#servers.get(output.replica)
-        this.#deliver(output.replica, server?.handle(output.bytes, this.#served, performance.now()) ?? [])
+        this.#deliver(
+          output.replica,
+          server?.handle(output.bytes, this.#served, realTime.performance.now()) ?? [],
+        )
       },
       close: () => void this.#listeners.delete(subscription),
     }
@@ -63,7 +67,7 @@ export class InMemoryEventSource implements EventSource {
 
   #deliver(from: ReplicaId, outputs: ReadonlyArray<EventServerOutput>): void {
     for (const reply of outputs.flatMap(({ bytes }) => decodeEventReply(bytes) ?? []))
-      queueMicrotask(() => {
+      realTime.queueMicrotask(() => {
         const listener = this.#listeners.get(reply.subscription) ?? this.#listeners.get(OTHER_SUBSCRIPTIONS)
         listener?.handle({ _tag: "Reply", from, reply })
       })

@@ -10,6 +10,7 @@ import {
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { Fragmenter } from "../transport/fragmenter.ts"
 import { eventPollSubject, voteSubject } from "../transport/subjects.ts"
+import { realTime } from "../timing/real-time.ts"
 
 /** Maximum size of a reply to a poll. */
 export const REPLY_BYTES_MAX = 256 * 1024
@@ -53,7 +54,7 @@ export class ReplicaEvents {
       const current = connection.isCongested ? undefined : status()
       if (current === undefined) return
       const bytes = verifier?.verifyRequest(replica, signed) ?? signed
-      this.#send(this.#server.handle(bytes, servedEventsOf(current), performance.now()))
+      this.#send(this.#server.handle(bytes, servedEventsOf(current), realTime.performance.now()))
     })
   }
 

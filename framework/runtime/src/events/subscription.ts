@@ -9,6 +9,7 @@ import {
 } from "@lockstep/replication"
 import { type EventSource, nextSubscriptionId } from "./event-source.ts"
 import { Watches } from "./watches.ts"
+import { realTime, TIMER_MS_MAX } from "../timing/real-time.ts"
 
 /** An event that a subscription delivers. */
 export interface ReceivedEvent<Event = unknown> {
@@ -97,7 +98,9 @@ export class Subscription<Event> implements EventSubscription<Event> {
     const subscriber = this.#running?.subscriber
     // An error of the callback must not unwind the protocol. The microtask still precedes the next event.
     if (this.#waiting !== undefined && subscriber instanceof KeySubscriber)
-      subscriber.advance((cursor) => queueMicrotask(() => this.#ended === undefined && onCursor(cursor)))
+      subscriber.advance((cursor) =>
+        realTime.queueMicrotask(() => this.#ended === undefined && onCursor(cursor)),
+      )
   }
 
   [Symbol.asyncIterator](): AsyncIterator<ReceivedEvent<Event>> {
@@ -143,7 +146,7 @@ export class Subscription<Event> implements EventSubscription<Event> {
       key === undefined ? this.#openClass(source, options) : this.#openKey(source, { ...options, key })
     const onLate = (): void =>
       this.#end(notStartedError(type, `too few replicas replied within ${deadlineMs} ms`))
-    this.#startTimer = setTimeout(onLate, Math.min(deadlineMs, TIMER_MS_MAX))
+    this.#startTimer = realTime.setTimeout(onLate, Math.min(deadlineMs, TIMER_MS_MAX))
     this.#advance()
   }
 
@@ -156,9 +159,12 @@ export class Subscription<Event> implements EventSubscription<Event> {
     }
     const link = source.open(subscription, { handle, end: (error) => this.#end(error) })
     const poll = (): void => {
-      const nowMs = performance.now()
+      const nowMs = realTime.performance.now()
       for (const output of subscriber.poll(nowMs)) link.carryOut(output)
-      this.#pollTimer = setTimeout(() => this.#advance(), Math.max(1, Math.ceil(subscriber.dueMs - nowMs)))
+      this.#pollTimer = realTime.setTimeout(
+        () => this.#advance(),
+        Math.max(1, Math.ceil(subscriber.dueMs - nowMs)),
+      )
     }
     return { subscriber, poll, close: () => link.close() }
   }
@@ -190,9 +196,9 @@ export class Subscription<Event> implements EventSubscription<Event> {
     if (this.#running === undefined || this.#ended !== undefined) return
     const { subscriber } = this.#running
     const { start } = subscriber
-    clearTimeout(this.#pollTimer)
+    realTime.clearTimeout(this.#pollTimer)
     if (start !== undefined) {
-      clearTimeout(this.#startTimer)
+      realTime.clearTimeout(this.#startTimer)
       this.#started.resolve(start)
       if (this.#waiting === undefined) return
       const next = subscriber.take()
@@ -210,17 +216,14 @@ export class Subscription<Event> implements EventSubscription<Event> {
   #end(error?: unknown): void {
     if (this.#ended !== undefined) return
     this.#ended = { error }
-    clearTimeout(this.#pollTimer)
-    clearTimeout(this.#startTimer)
+    realTime.clearTimeout(this.#pollTimer)
+    realTime.clearTimeout(this.#startTimer)
     this.#request.signal?.removeEventListener("abort", this.#onAbort)
     this.#running?.close()
     this.#started.reject(error ?? notStartedError(this.#request.type, "it was ended first"))
     this.#wake()
   }
 }
-
-/** The longest delay that a timer accepts. */
-const TIMER_MS_MAX = 2 ** 31 - 1
 
 function notStartedError(type: string, reason: string): Overloaded {
   return new Overloaded(

@@ -1,6 +1,7 @@
 import { invariant, partitionOf } from "@lockstep/core"
 import { statedCountOf, Watcher } from "@lockstep/replication"
 import { type EventLink, type EventSource, nextSubscriptionId, OTHER_SUBSCRIPTIONS } from "./event-source.ts"
+import { realTime } from "../timing/real-time.ts"
 
 /** A subscription or a wait that has questions at the watchers. */
 interface WatchUser {
@@ -31,7 +32,7 @@ export class Watches {
     this.#link = source.open(OTHER_SUBSCRIPTIONS, {
       handle: (input) => {
         if (input._tag === "Expanded") return this.#expand()
-        const nowMs = performance.now()
+        const nowMs = realTime.performance.now()
         for (const watcher of this.#watchers.values()) watcher.handle(input, nowMs)
         this.#pollSoon()
       },
@@ -66,7 +67,7 @@ export class Watches {
     this.#users.add(user)
     return () => {
       this.#users.delete(user)
-      if (this.#users.size === 0) clearTimeout(this.#timer)
+      if (this.#users.size === 0) realTime.clearTimeout(this.#timer)
     }
   }
 
@@ -82,8 +83,8 @@ export class Watches {
 
   #poll(): void {
     this.#isPollDue = false
-    clearTimeout(this.#timer)
-    const nowMs = performance.now()
+    realTime.clearTimeout(this.#timer)
+    const nowMs = realTime.performance.now()
     let dueMs = Number.POSITIVE_INFINITY
     for (const watcher of this.#watchers.values()) {
       for (const output of watcher.poll(nowMs)) this.#link.carryOut(output)
@@ -91,6 +92,6 @@ export class Watches {
     }
     // Deferred, so that replies that arrived during a pause of this process are read before any timeout.
     if (dueMs < Number.POSITIVE_INFINITY)
-      this.#timer = setTimeout(() => this.#pollSoon(), Math.max(1, Math.ceil(dueMs - nowMs)))
+      this.#timer = realTime.setTimeout(() => this.#pollSoon(), Math.max(1, Math.ceil(dueMs - nowMs)))
   }
 }

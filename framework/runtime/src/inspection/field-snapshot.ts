@@ -1,4 +1,4 @@
-import { decodeState, digest, encodeState, Unsupported } from "@lockstep/core"
+import { decodeState, digest, encodeState, Unsupported, inheritsFromDate } from "@lockstep/core"
 import type { ActorSnapshot, FieldSnapshot } from "../reports/inspection.ts"
 
 /** The size with which a field counts besides its name and value. */
@@ -91,6 +91,6 @@ function firstEntriesOf<Key>(
 
 function isCollection(value: unknown): value is object {
   return (
-    typeof value === "object" && value !== null && !(value instanceof Date || value instanceof Uint8Array)
+    typeof value === "object" && value !== null && !(inheritsFromDate(value) || value instanceof Uint8Array)
   )
 }

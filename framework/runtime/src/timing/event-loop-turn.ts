@@ -1,7 +1,7 @@
-import timers from "node:timers"
+import { realTime } from "./real-time.ts"
 
-/** Runs a task once the event loop has read all ready sockets. Read once, so that a test's fake timers do not stop it. */
-export const atEndOfTurn: (task: () => void) => void = timers.setImmediate
+/** Runs a task once the event loop has read all ready sockets. */
+export const atEndOfTurn: (task: () => void) => void = realTime.setImmediate
 
 /** The time that the executors of a process may use in one turn. Leases and heartbeats need the turns between. */
 const TURN_MS_MAX = 25

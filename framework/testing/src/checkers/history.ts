@@ -1,3 +1,5 @@
+import { inheritsFromDate } from "@lockstep/core"
+
 /**
  * One call as its client observed it. A history is a list of operations in any order, and is the
  * linearizability checker's only input. Omit operations that definitely did not take effect.
@@ -189,7 +191,7 @@ function containerToJson(value: object, depth: number): Json {
   if (Array.isArray(value)) return items(value)
   if (value instanceof Map) return { $map: Array.from(value, items) }
   if (value instanceof Set) return { $set: items(value) }
-  if (value instanceof Date) return { $date: Number.isNaN(value.getTime()) ? null : value.toISOString() }
+  if (inheritsFromDate(value)) return { $date: Number.isNaN(value.getTime()) ? null : value.toISOString() }
   if (value instanceof Uint8Array) return { $bytes: Buffer.from(value).toString("base64") }
   const prototype: unknown = Object.getPrototypeOf(value)
   if (prototype !== Object.prototype && prototype !== null)

@@ -34,6 +34,17 @@ it("works with fake timers that leave Date alone", async () => {
   }
 })
 
+it("stores fake dates, and guards commands under a fake clock", async () => {
+  jest.useFakeTimers()
+  try {
+    const seats = createInMemoryClient([Seats]).actor(Seats, "a")
+    expect([await seats.book("ada"), await seats.echo(new Date())]).toStrictEqual([1, new Date()])
+    await expect(seats.readClock()).rejects.toMatchObject({ code: "Nondeterminism" })
+  } finally {
+    jest.useRealTimers()
+  }
+})
+
 it("simulates commands that roll back", () => {
   const { seeds } = simulate(Seats, {
     commands: [(seats, random) => seats.book(random.pick(["ada", "grace", "edsger"]))],
