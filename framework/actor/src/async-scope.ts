@@ -1,6 +1,6 @@
 import { format } from "node:util"
 import { AsyncLocalStorage } from "node:async_hooks"
-import { promiseHooks } from "node:v8"
+import v8 from "node:v8" // Deno lacks the named export `promiseHooks`, which callers do not need
 import { printableLines } from "@lockstep/core"
 import { mainGlobal } from "./realm.ts"
 
@@ -178,7 +178,7 @@ function intercept(): void {
 function markPromises(): void {
   if (shared.owners !== undefined) return
   const owners = (shared.owners = new WeakMap())
-  promiseHooks.onInit((promise) => {
+  v8.promiseHooks.onInit((promise) => {
     const scope = currentScope()
     if (scope !== undefined) owners.set(promise, scope)
   })
