@@ -15,6 +15,7 @@ import { type ReceivedMessage, type Action } from "./messaging.ts"
 import { FrozenActor } from "./row.ts"
 import { SCHEMA_THREW, validateArgumentsAtReplica } from "./validation/enforcement.ts"
 import { runUserCode, type UserCodeSite } from "./user-code.ts"
+import { siteRulesOf } from "./site-rules.ts"
 import { isDeleting } from "./action-context.ts"
 
 // Replicas vote on the refusals in this file, and so on the order of its checks. Change either only with
@@ -179,6 +180,10 @@ class SchemaSite implements UserCodeSite {
 
   constructor({ guardsSchemas }: AdmissionOptions) {
     this.isDeterministic = guardsSchemas
+  }
+
+  get rules(): UserCodeSite["rules"] {
+    return this.#method && siteRulesOf(this.#method.rules)
   }
 
   get type(): string {

@@ -54,6 +54,13 @@ export const LOCALE_AND_ZONE: DefaultArguments = {
   },
 }
 
+/** Describes the arguments of `toLocaleString()` in the class of `Temporal` that has this name. */
+export function temporalDefaultsOf(name: string): DefaultArguments {
+  if (name === "Duration") return localeArgument(Reflect.get(Intl, "DurationFormat") ?? Intl.NumberFormat, 0)
+  // A ZonedDateTime rejects a time zone. V8 formats even a plain value through one.
+  return name === "ZonedDateTime" ? DATE_LOCALE : LOCALE_AND_ZONE
+}
+
 function hasZone(options: unknown): boolean {
   return (
     typeof options === "object" && options !== null && "timeZone" in options && options.timeZone !== undefined

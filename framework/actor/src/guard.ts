@@ -5,12 +5,13 @@ import timers from "node:timers"
 import { localiseStructuredClone, patchProperty, undoPatchesOfEarlierRealm } from "./realm.ts"
 import { superviseProcess } from "./async-scope.ts"
 import { suspendFakeClock, withoutFakeClock } from "./fake-clock.ts"
-import { UTC_METHODS, utcArgumentOf, withZone } from "./utc-date.ts"
+import { type TemporalNamespace, UTC_METHODS, utcNowOf, utcArgumentOf, withZone } from "./utc-date.ts"
 import {
   type DefaultArguments,
   hasLocales,
   LOCALE_AND_ZONE,
   localeArgument,
+  temporalDefaultsOf,
   ZONE_HINT,
 } from "./default-locale.ts"
 
@@ -64,10 +65,11 @@ export const determinismGuard = {
     localiseStructuredClone()
   },
 
-  enter(where: DescribeCommand, sources?: Ambient): void {
+  enter(where: DescribeCommand, sources?: Ambient, rules?: ReadRules): void {
     restoreFakeClock ??= suspendFakeClock() // fakes would hide the wrappers
     running = where
     if (ambient !== sources) ambient = sources
+    if (readRules !== rules) readRules = rules
     violation = undefined
   },
 
@@ -248,10 +250,14 @@ function unguarded<Result>(run: () => Result): Result {
 /** Returns a description of the running command. Lazy, because it is needed only for error messages. */
 type DescribeCommand = () => string
 
+/** Returns the rules of the running command. Lazy, because few commands need them. */
+type ReadRules = () => { readonly guardsTemporal: boolean } | undefined
+
 let installed = false
 let running: DescribeCommand | undefined
 /** Valid only while `running` is set. */
 let ambient: Ambient | undefined
+let readRules: ReadRules | undefined
 let violation: Nondeterminism | undefined
 let restoreFakeClock: (() => void) | undefined
 
@@ -293,9 +299,7 @@ function patchGlobals(): void {
   patchDate()
   forbid(performance, "performance", ["now", "mark", "measure", "toJSON", "eventLoopUtilization"], CLOCK_HINT)
   forbidReading(performance, "performance", ["timeOrigin"], CLOCK_HINT)
-  const { Temporal } = globalThis as { Temporal?: { Now: object } } // behind a flag in Node 24, and untyped
-  if (Temporal !== undefined)
-    forbid(Temporal.Now, "Temporal.Now", Object.getOwnPropertyNames(Temporal.Now), CLOCK_HINT)
+  patchTemporal()
   forbid(process, "process", ["hrtime", "uptime"], CLOCK_HINT)
   forbid(process, "process", USAGE, MACHINE_HINT)
   forbidReading(process, "process", ["pid", "ppid"], MACHINE_HINT)
@@ -329,6 +333,27 @@ function patchGlobals(): void {
   allow(console, CONSOLE)
   allow(process, ["emitWarning"])
   syncBuiltinESMExports()
+}
+
+/** Guards `Temporal.Now` and `toLocaleString()`. No other part of `Temporal` depends on the machine. */
+function patchTemporal(): void {
+  const temporal: TemporalNamespace | undefined = Reflect.get(globalThis, "Temporal")
+  if (temporal === undefined) return
+  const inUtc = utcNowOf(temporal)
+  for (const member of Object.getOwnPropertyNames(temporal.Now))
+    substitute(temporal.Now, "Temporal.Now", member, CLOCK_HINT, (sources, _, [zone = "UTC"]) => {
+      const instead = guardsTemporal() ? inUtc[member] : undefined
+      return (instead ?? refuse(`Temporal.Now.${member}`, CLOCK_HINT))(sources.now(), zone)
+    })
+  for (const name of Object.getOwnPropertyNames(temporal)) {
+    const { prototype = {} } = Reflect.get(temporal, name)
+    if (Object.hasOwn(prototype, "toLocaleString"))
+      complete(prototype, `Temporal.${name}`, ["toLocaleString"], temporalDefaultsOf(name), guardsTemporal)
+  }
+}
+
+function guardsTemporal(): boolean {
+  return readRules?.()?.guardsTemporal === true
 }
 
 /** Guards the methods of `Date` that use the machine's time zone. */
@@ -563,6 +588,7 @@ function complete(
   name: string,
   members: ReadonlyArray<string>,
   defaults: DefaultArguments,
+  applies = (): boolean => true,
 ): void {
   for (const member of members)
     replace(
@@ -570,7 +596,7 @@ function complete(
       member,
       (original) =>
         function (...args) {
-          if (running === undefined) return Reflect.apply(original, this, args)
+          if (running === undefined || !applies()) return Reflect.apply(original, this, args)
           if (ambient !== undefined) return Reflect.apply(original, this, defaults.fill(args))
           if (!defaults.areExplicit(args)) refuse(`${name}.${member}`, defaults.remedy)
           return Reflect.apply(original, this, args)

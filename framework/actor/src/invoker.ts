@@ -35,6 +35,7 @@ import {
   type UserCodeSite,
   mayRunCode,
 } from "./user-code.ts"
+import { siteRulesOf } from "./site-rules.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -125,6 +126,7 @@ export class ActorMethodInvoker {
     const site: UserCodeSite = {
       kind: kindOfCall(member, position.message),
       isDeterministic: rules.guardsResults,
+      rules: siteRulesOf(rules),
       type: definition.type,
       key,
       member: member.name,
@@ -236,6 +238,10 @@ class MethodSite implements UserCodeSite {
 
   get ambient(): Ambient | undefined {
     return CommandContext.ambientOf(this.#context)
+  }
+
+  get rules(): UserCodeSite["rules"] {
+    return siteRulesOf(CommandContext.scopeOf(this.#context).rules)
   }
 
   get kind(): UserCodeKind {

@@ -21,6 +21,16 @@ export interface UserCodeSite extends UserCode {
   readonly ambient?: Ambient | undefined
   /** Names the code in a `Nondeterminism` error. Replicas vote on this text. */
   readonly describe?: () => string
+  /** The rules of deterministic code. Without them, it behaves as under the earliest rules. */
+  readonly rules?: SiteRules | undefined
+}
+
+/** The rules that apply inside user code. Other copies of the framework read them too. */
+export interface SiteRules {
+  /** Whether `Temporal` has the clock, time zone and locale of `Date`. If not, only `Temporal.Now` is refused. */
+  readonly guardsTemporal: boolean
+  /** Whether `instanceof` compares the `static code` of an ActorError's subclass. */
+  readonly comparesErrorCodes: boolean
 }
 
 /**
@@ -41,7 +51,7 @@ export function runUserCode<Result, A = void, B = void, C = void>(
   const scope = enterScopeOf(site)
   shared.site = site
   userCodeProgress[0] = (userCodeProgress[0] ?? 0) + 1
-  if (isDeterministic) determinismGuard.enter(site.describe ?? describeUnknown, site.ambient)
+  if (isDeterministic) determinismGuard.enter(site.describe ?? describeUnknown, site.ambient, rulesOfSite)
   try {
     result = code(a as A, b as B, c as C) // an argument is omitted only if `code` does not take it
   } catch (error) {
@@ -154,6 +164,10 @@ export function kindOfCall(
 export function runningUserCode(): UserCode | undefined {
   const { site } = shared
   return site === undefined ? currentScope()?.code : nameOf(site)
+}
+
+function rulesOfSite(): SiteRules | undefined {
+  return shared.site?.rules
 }
 
 function describeUnknown(): string {

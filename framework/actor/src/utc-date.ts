@@ -1,5 +1,5 @@
-// The parts of `Date` that use the machine's time zone, as they behave on a machine in UTC. Replicas vote on the
-// results. Change them only with `SEMANTICS_VERSION`.
+// The parts of `Date` and `Temporal` that use the machine's time zone, as they behave on a machine in UTC.
+// Replicas vote on the results. Change them only with `SEMANTICS_VERSION`.
 
 type DateMethod = (date: Date, args: ReadonlyArray<unknown>) => unknown
 
@@ -30,6 +30,32 @@ const TIME = "$5 GMT+0000 (Coordinated Universal Time)"
 
 function format(date: Date, pattern: string): string {
   return date.toUTCString().replace(/^(\w+), (\d+) (\w+) (\S+) (\S+) GMT$/, pattern)
+}
+
+/** The parts of `Temporal` that the guard uses. Node has it from version 26. */
+export interface TemporalNamespace {
+  readonly Now: object
+  readonly Instant: {
+    fromEpochMilliseconds(ms: number): { toZonedDateTimeISO(zone: unknown): ZonedDateTime }
+  }
+}
+
+type ZonedDateTime = Record<"toPlainDateTime" | "toPlainDate" | "toPlainTime", () => unknown>
+
+/** Returns the replacement for each function of `Temporal.Now`. */
+export function utcNowOf({
+  Instant,
+}: TemporalNamespace): Readonly<Record<string, (nowMs: number, zone: unknown) => unknown>> {
+  const instant = (nowMs: number) => Instant.fromEpochMilliseconds(Math.trunc(nowMs))
+  const zoned = (nowMs: number, zone: unknown): ZonedDateTime => instant(nowMs).toZonedDateTimeISO(zone)
+  return {
+    instant,
+    timeZoneId: () => "UTC",
+    zonedDateTimeISO: zoned,
+    plainDateTimeISO: (nowMs, zone) => zoned(nowMs, zone).toPlainDateTime(),
+    plainDateISO: (nowMs, zone) => zoned(nowMs, zone).toPlainDate(),
+    plainTimeISO: (nowMs, zone) => zoned(nowMs, zone).toPlainTime(),
+  }
 }
 
 /** Returns an argument for `new Date` that means on every machine what `args` mean in UTC. */

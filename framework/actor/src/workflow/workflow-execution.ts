@@ -31,6 +31,7 @@ import {
 import { Branch, cancellation, Parallel, RecordedStep, Task, TaskRequest } from "./task.ts"
 import type { Steps } from "./workflow-context.ts"
 import { runUserCode, UserCodeFailure, type UserCodeSite } from "../user-code.ts"
+import { siteRulesOf } from "../site-rules.ts"
 import { type AsyncScope, currentScope } from "../async-scope.ts"
 import { CURRENT_RULES, CURRENT_WORKFLOW_RULES, type WorkflowRules } from "../execution-rules.ts"
 import type { Ambient } from "../guard.ts"
@@ -164,6 +165,7 @@ export class WorkflowExecution implements ContextHost {
       key: run.key,
       member: member.name,
       ambient: this.#ambientOf(run.id),
+      rules: siteRulesOf(run.rules),
       describe: () => `the workflow ${member.target}`,
     }
     const view = createActorView(

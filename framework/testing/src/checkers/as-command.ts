@@ -16,7 +16,8 @@ export function unlessAmbient<Result>(code: () => Result): Result | undefined {
 function runGuarded<Result>(ambient: Ambient | undefined, code: () => Result): Result {
   guardProcess()
   const names = { kind: "command", type: "", key: undefined, member: undefined } as const
-  const result = runUserCode({ ...names, isDeterministic: true, ambient }, code)
+  const rules = { guardsTemporal: true, comparesErrorCodes: true }
+  const result = runUserCode({ ...names, isDeterministic: true, ambient, rules }, code)
   if (UserCodeFailure.is(result)) throw result.violation ?? result.error
   return result
 }
