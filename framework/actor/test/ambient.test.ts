@@ -3,6 +3,10 @@ import { ActorError, type Outcome } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { mode, returned, Stage, START_MS } from "./stage.ts"
 
+class Failed extends ActorError {
+  static readonly code = "Failed"
+}
+
 @Replicated({ name: "Raffle", version: 1, mode, onError: "rollback" })
 class Raffle {
   draws: Array<number> = []
@@ -48,6 +52,11 @@ class Raffle {
   @Query()
   lazy(): unknown {
     return new Proxy([0], { get: (list, name) => (name === "0" ? Date.now() : Reflect.get(list, name)) })
+  }
+
+  @Query()
+  recognises(): boolean {
+    return new ActorError("Failed") instanceof Failed
   }
 
   @Command()
@@ -103,6 +112,13 @@ describe.each(["guarded", "checked"] as const)("in %s mode", (determinism) => {
       detail:
         'Raffle("alice").clocks at 1 called Date.now, which differs from replica to replica: use context.now',
     })
+  })
+
+  it("instanceof compares the codes of errors from rules 5", () => {
+    const outcomes = [4, 5].map((semantics) =>
+      Object.assign(stage(), { semantics }).call(Raffle, "recognises"),
+    )
+    expect(outcomes).toEqual([returned(false), returned(true)])
   })
 
   it("a command cannot signal a process", () => {

@@ -54,6 +54,23 @@ describe("an error from another copy of Lockstep", () => {
     expect((errorOf(theirs["ActorError"]) as Error) instanceof SeatTaken).toBe(false)
     expect((error as Error) instanceof (theirs["ActorError"] as ErrorClass)).toBe(true)
   })
+
+  it("is an instance of the subclass that declares its code, unless it is an exception or a defect", () => {
+    class TooLittle extends ours.ActorError {
+      static readonly code = "TooLittle"
+    }
+    class FarTooLittle extends TooLittle {}
+    const Theirs = theirs["ActorError"] as typeof ours.ActorError // same sources
+    const { code } = TooLittle
+    expect(new Theirs(code)).toBeInstanceOf(TooLittle)
+    expect(new Theirs(code)).not.toBeInstanceOf(FarTooLittle)
+    const others = [
+      new Theirs("Closed"),
+      new Theirs({ code, isException: true }),
+      new Theirs({ code, isDefect: true }),
+    ]
+    for (const other of [...others, { code }, null]) expect(other).not.toBeInstanceOf(TooLittle)
+  })
 })
 
 @ours.Replicated({

@@ -214,6 +214,38 @@ describe("an effect", () => {
     expect([world.result(id), world.attempts.length]).toEqual(["sent", 1])
   })
 
+  it.each([
+    { semantics: 5, isMatch: true },
+    { semantics: 4, isMatch: false },
+  ])(
+    "fails a run of rules $semantics with an instance of the class of its code: $isMatch",
+    ({ semantics, isMatch }) => {
+      class Declined extends ActorError {
+        static readonly code = "Declined"
+      }
+      const seen = new Set<boolean>()
+      const world = new FlowWorld({
+        *main(context) {
+          try {
+            yield* context.run("pay", () => {
+              throw new Declined(Declined.code)
+            })
+          } catch (error) {
+            seen.add(error instanceof Declined)
+          }
+          yield* context.sleep(500)
+        },
+      })
+      world.useRules(semantics)
+      const id = world.start()
+      world.attempt("pay").end()
+      world.useRules(5)
+      world.restart()
+      world.advance(500)
+      expect([world.row(id).state, ...seen]).toEqual(["completed", isMatch])
+    },
+  )
+
   it("gives the workflow the same error live and on replay, if it throws one of the author's class", () => {
     class Declined extends ActorError {
       readonly extra = "lost"
