@@ -1,7 +1,7 @@
 /** The engine's `Date.prototype`. Under a test's fake clock, the global `Date` is a subclass. */
-export const DATE_PROTOTYPE: object = nativePrototypeOf(Date.prototype)
+export const DATE_PROTOTYPE: Date = nativePrototypeOf(Date.prototype)
 
-function nativePrototypeOf(prototype: object): object {
+function nativePrototypeOf(prototype: Date): Date {
   return Object.hasOwn(prototype, "getTime") ? prototype : nativePrototypeOf(Object.getPrototypeOf(prototype))
 }
 

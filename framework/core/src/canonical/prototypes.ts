@@ -1,16 +1,10 @@
-/** A test's fake clock may have replaced `Date` with a subclass before this module was loaded. */
-export const DATE_PROTOTYPE: Date = Object.hasOwn(Date.prototype, "getTime")
-  ? Date.prototype
-  : Object.getPrototypeOf(Date.prototype)
+import { DATE_PROTOTYPE, isFakeDatePrototype } from "../native-date.ts"
 
-/** A fake clock's dates outlive it. */
-const datePrototypes = new WeakSet<object>()
+export { DATE_PROTOTYPE }
 
 /** Whether this is the prototype of native dates, or of those of a fake clock. */
 export function isDatePrototype(prototype: object | null): boolean {
-  return (
-    prototype === DATE_PROTOTYPE || (prototype !== null && datePrototypes.add(Date.prototype).has(prototype))
-  )
+  return prototype === DATE_PROTOTYPE || isFakeDatePrototype(prototype)
 }
 
 /** Returns the names of a date's own properties, without the one that a fake clock adds. */
