@@ -1,4 +1,5 @@
 import { Attribute, attributesOf, ValueTag } from "./format.ts"
+import { propertyNamesOfDate } from "./prototypes.ts"
 import { emptyOf, type Fields } from "./state-decoder.ts"
 import { isBuiltIn, isScalar, kindOf, viewOf } from "./state-encoder.ts"
 
@@ -36,7 +37,8 @@ export function copyBuiltInFields(
     if (copy instanceof Map)
       Map.prototype.forEach.call(original, (item, key) => copy.set(copyOf(key), copyOf(item)))
     if (copy instanceof Set) Set.prototype.forEach.call(original, (item) => copy.add(copyOf(item)))
-    for (const name of Object.getOwnPropertyNames(original)) {
+    const names = copy instanceof Date ? propertyNamesOfDate(original) : Object.getOwnPropertyNames(original)
+    for (const name of names) {
       const property = Object.getOwnPropertyDescriptor(original, name)
       if (property?.writable === undefined) return undefined
       property.value = copyOf(property.value)
