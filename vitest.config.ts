@@ -50,7 +50,7 @@ const { pure = [], alone = [], unbundled = [], real = [], long = [] } = Object.g
 /** A project is a way to run a file. It does not depend on the file's suite. */
 function projectOf(file: string): "pure" | "alone" | "unbundled" | "real" | "long" {
   if (isLong(file)) return "long"
-  if (/^framework\/actor\/test\/(actors-twice|guard)\.test/.test(file)) return "alone"
+  if (/^framework\/actor\/test\/(actors-twice|guard|temporal)\.test/.test(file)) return "alone"
   // The tests of these packages start neither servers nor processes.
   if (/^framework\/(core|actor|replication|testing)\//.test(file)) return "pure"
   const text = readFileSync(join(import.meta.dirname, file), "utf8")

@@ -115,10 +115,11 @@ export const determinismGuard = {
 
   /** Guards `run` apart from any command that is running. Throws its first violation, even if it has caught that. */
   isolated<Result>(where: DescribeCommand, sources: Ambient, run: () => Result): Result {
-    const [outerAmbient, outerViolation] = [ambient, violation]
+    const [outerAmbient, outerViolation, outerRules] = [ambient, violation, readRules]
+    const wasClockSuspended = restoreFakeClock !== undefined
     try {
       return this.suspended(() => {
-        this.enter(where, sources)
+        this.enter(where, sources, () => ({ guardsTemporal: true }))
         const result = this.silently(run)
         if (violation !== undefined) throw violation
         return result
@@ -126,6 +127,8 @@ export const determinismGuard = {
     } finally {
       ambient = outerAmbient
       violation = outerViolation
+      readRules = outerRules
+      if (!wasClockSuspended) resumeFakeClock()
     }
   },
 

@@ -7,7 +7,7 @@ import {
   type ValueForm,
 } from "@lockstep/core"
 import { determinismGuard } from "./guard.ts"
-import { constructActor, runUserCode, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
+import { constructActor, runUserCode, SITE_RULES_5, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
 
 // Replicas vote on the `MigrationFailed` reasons in this file. Change these texts only with
 // `SEMANTICS_VERSION`.
@@ -136,6 +136,7 @@ export function migrate(
     const site: UserCodeSite = {
       kind: "migration",
       isDeterministic: true,
+      rules: form.kind === "legacy" ? undefined : SITE_RULES_5,
       type: versions.type,
       key: undefined,
       member: undefined,

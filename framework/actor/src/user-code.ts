@@ -33,6 +33,8 @@ export interface SiteRules {
   readonly comparesErrorCodes: boolean
 }
 
+export const SITE_RULES_5: SiteRules = { guardsTemporal: true, comparesErrorCodes: true }
+
 /**
  * Calls `code` with the given arguments. This is the only way into user code, in every mode. Returns a
  * {@link UserCodeFailure} if the code throws or breaks a rule of determinism. Otherwise it allocates only an

@@ -8,7 +8,8 @@ const nativeDate = new Date(5)
 // Lockstep loads and installs its guard under one fake clock, and the tests bring others.
 vi.useFakeTimers()
 const dateOfRemovedClock = new Date(5)
-const { Command, primaryBackup, Query, Replicated, stateMachine, Workflow } = await import("lockstep")
+const { Command, primaryBackup, Query, Replicated, stateMachine, valueClass, Workflow } =
+  await import("lockstep")
 const { createInMemoryClient, createTestContext, simulate } = await import("lockstep/testing")
 vi.useRealTimers()
 afterEach(() => void vi.useRealTimers())
@@ -115,6 +116,20 @@ it("advancing fake timers runs the steps that become due", async () => {
   await vi.advanceTimersByTimeAsync(40 * DAY_MS)
   expect(mail).toHaveBeenCalledOnce()
   expect(await run.result()).toEqual(new Date(NOW_MS + 30 * DAY_MS))
+})
+
+it("a value class leaves the fake clock installed", async () => {
+  const link = valueClass(URL, { name: "URL", encode: String, decode: (text: string) => new URL(text) })
+  @Replicated({ name: "Links", version: 1, mode, values: [link] })
+  class Links {
+    @Query()
+    blank(): URL {
+      return new URL("about:blank")
+    }
+  }
+  FAKES.useFakeTimers()
+  expect(await createInMemoryClient([Links]).actor(Links, "a").blank()).toBeInstanceOf(URL)
+  expect(Date.now()).toBe(NOW_MS)
 })
 
 it("a simulation keeps its own time", () => {
