@@ -122,13 +122,15 @@ it("a value class leaves the fake clock installed", async () => {
   const link = valueClass(URL, { name: "URL", encode: String, decode: (text: string) => new URL(text) })
   @Replicated({ name: "Links", version: 1, mode, values: [link] })
   class Links {
-    @Query()
-    blank(): URL {
-      return new URL("about:blank")
+    urls: Array<URL> = []
+
+    @Command()
+    add(): number {
+      return this.urls.push(new URL("about:blank"))
     }
   }
   FAKES.useFakeTimers()
-  expect(await createInMemoryClient([Links]).actor(Links, "a").blank()).toBeInstanceOf(URL)
+  expect(await createInMemoryClient([Links]).actor(Links, "a").add()).toBe(1)
   expect(Date.now()).toBe(NOW_MS)
 })
 

@@ -1,4 +1,4 @@
-import { InvalidArgument } from "@lockstep/core"
+import { InvalidArgument, inheritsFromDate } from "@lockstep/core"
 import type { ActorClass } from "../actor-class.ts"
 import { checkActorKey } from "../client.ts"
 import { ownMembersHandler } from "../context-members.ts"
@@ -133,9 +133,9 @@ class StepFactory implements WorkflowContext {
   }
 
   sleep(time: Duration | Date): Step<void> {
-    const ms = lengthOf("context.sleep()", time instanceof Date ? time.getTime() : time)
+    const ms = lengthOf("context.sleep()", inheritsFromDate(time) ? time.getTime() : time)
     const dueMsAt = (nowMs: number): number =>
-      Math.min(Math.max(nowMs, time instanceof Date ? ms : nowMs + ms), TIME_MS_MAX)
+      Math.min(Math.max(nowMs, inheritsFromDate(time) ? ms : nowMs + ms), TIME_MS_MAX)
     return this.#step({ kind: "sleep", dueMsAt })
   }
 

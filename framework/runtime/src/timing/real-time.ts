@@ -5,7 +5,8 @@ import { withoutFakeClock } from "@lockstep/actor"
 export const realTime = withoutFakeClock(() => ({
   setTimeout: setTimeout.bind(globalThis),
   clearTimeout: clearTimeout.bind(globalThis),
-  setImmediate: timers.setImmediate,
+  // A browser-like test environment lacks the global, and Vitest 4 hides the original of the module.
+  setImmediate: globalThis.setImmediate ?? timers.setImmediate,
   queueMicrotask: queueMicrotask.bind(globalThis),
   performance,
 }))
