@@ -15,7 +15,6 @@ import { type ReceivedMessage, type Action } from "./messaging.ts"
 import { FrozenActor } from "./row.ts"
 import { SCHEMA_THREW, validateArgumentsAtReplica } from "./validation/enforcement.ts"
 import { runUserCode, type UserCodeSite } from "./user-code.ts"
-import { siteRulesOf } from "./site-rules.ts"
 import { isDeleting } from "./action-context.ts"
 
 // Replicas vote on the refusals in this file, and so on the order of its checks. Change either only with
@@ -183,7 +182,7 @@ class SchemaSite implements UserCodeSite {
   }
 
   get rules(): UserCodeSite["rules"] {
-    return this.#method && siteRulesOf(this.#method.rules)
+    return this.#method?.rules
   }
 
   get type(): string {

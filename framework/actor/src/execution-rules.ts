@@ -1,12 +1,13 @@
 import { LEGACY_SEMANTICS_VERSION, LEGACY_FORM, type ValueForm } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import { type ReceivedMessage } from "./messaging.ts"
+import { SITE_RULES_5, type SiteRules } from "./user-code.ts"
 
 /**
  * The points in which the versions of the execution rules differ. A replica executes an entry under the rules of
  * the build that is active at that entry, so every version stays in use for as long as a log may hold it.
  */
-export interface ExecutionRules {
+export interface ExecutionRules extends SiteRules {
   /** Whether fields, arguments and results are kept exactly, and a call that leaves anything but data is undone. */
   readonly keepsValues: boolean
   /** Whether replicas apply a method's schemas. If not, they only count the arguments. */
@@ -76,6 +77,8 @@ const RULES_2: ExecutionRules = {
   ownsKeys: false,
   readsDeclarations: false,
   bindsContext: false,
+  guardsTemporal: false,
+  comparesErrorCodes: false,
   remembersKeptChanges: false,
   repeatsWithDefaults: false,
   backlogRefusesRepetitions: true,
@@ -96,6 +99,8 @@ const RULES_3: ExecutionRules = {
   ownsKeys: true,
   readsDeclarations: false,
   bindsContext: false,
+  guardsTemporal: false,
+  comparesErrorCodes: false,
   remembersKeptChanges: true,
   repeatsWithDefaults: false,
   backlogRefusesRepetitions: true,
@@ -127,13 +132,14 @@ export const CURRENT_RULES: ExecutionRules = {
   keepsValues: true,
   readsDeclarations: true,
   bindsContext: true,
+  ...SITE_RULES_5,
 }
 
 /**
  * The points in which the versions differ for runs. The engine follows the rules of the current entry. A run's code
  * keeps the rules under which the run began, because its history must replay.
  */
-export interface WorkflowRules {
+export interface WorkflowRules extends SiteRules {
   readonly version: number
   /** Whether a stack overflow fails the run, whatever another branch catches. */
   readonly failsOnOverflow: boolean
@@ -194,6 +200,8 @@ const WORKFLOW_RULES_3: WorkflowRules = {
   refusesWritingConditions: false,
   readsDeclarations: false,
   bindsContext: false,
+  guardsTemporal: false,
+  comparesErrorCodes: false,
   callsPrivateMethods: false,
 }
 
@@ -213,6 +221,8 @@ const WORKFLOW_RULES_4: WorkflowRules = {
   refusesWritingConditions: true,
   readsDeclarations: false,
   bindsContext: false,
+  guardsTemporal: false,
+  comparesErrorCodes: false,
   callsPrivateMethods: false,
 }
 
@@ -221,6 +231,7 @@ export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
   version: 5,
   readsDeclarations: true,
   bindsContext: true,
+  ...SITE_RULES_5,
   callsPrivateMethods: true,
 }
 

@@ -2,7 +2,7 @@ export { accessDenialReason, type CallerIdentityMode, messageDenialReason } from
 export { type CommandScope, isDeleting } from "./action-context.ts"
 export type { ActorClass, ActorDefinition, ActorMethod } from "./actor-class.ts"
 export type { ActorContext, MessageSender, ParametersWithoutContext } from "./actor-context.ts"
-export { ActorTable, type ResolvedMethod } from "./actor-table.ts"
+export { ActorTable, type Salvage, type ResolvedMethod } from "./actor-table.ts"
 export { decodeResult, encodeArguments } from "./arguments.ts"
 export type { ChangeTracker } from "./change-tracker.ts"
 export { type ActorCallTarget, type ActorClient, checkActorKey, createClientMethods } from "./client.ts"
@@ -42,6 +42,7 @@ export {
   workflowRulesOf,
 } from "./execution-rules.ts"
 export type { ActorToExecute, ExecutionRequest, ExecutionResult } from "./execution.ts"
+export { type ErasedActor, repairOrRescue } from "./legacy-state.ts"
 export { Executor } from "./executor.ts"
 export { withoutFakeClock } from "./fake-clock.ts"
 export {
@@ -130,6 +131,7 @@ export {
   type ActorRowSource,
   copyOfActor,
   encodedStateOf,
+  erasureReasonOf,
   rowContentsOf,
   decodeActorFromRow,
 } from "./row.ts"

@@ -35,7 +35,6 @@ import {
   type UserCodeSite,
   mayRunCode,
 } from "./user-code.ts"
-import { siteRulesOf } from "./site-rules.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -126,7 +125,7 @@ export class ActorMethodInvoker {
     const site: UserCodeSite = {
       kind: kindOfCall(member, position.message),
       isDeterministic: rules.guardsResults,
-      rules: siteRulesOf(rules),
+      rules,
       type: definition.type,
       key,
       member: member.name,
@@ -241,7 +240,7 @@ class MethodSite implements UserCodeSite {
   }
 
   get rules(): UserCodeSite["rules"] {
-    return siteRulesOf(CommandContext.scopeOf(this.#context).rules)
+    return CommandContext.scopeOf(this.#context).rules
   }
 
   get kind(): UserCodeKind {

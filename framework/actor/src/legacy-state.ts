@@ -1,5 +1,6 @@
 import { decode, encode, encodeState, LEGACY_FORM, NESTING_DEPTH_MAX, Unsupported } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
+import type { ResidentActor } from "./resident-actor.ts"
 import {
   type ActorDecodedFromRow,
   actorFromFields,
@@ -9,7 +10,7 @@ import {
 } from "./row.ts"
 
 // What execution rules 2 to 4 do with a state that their encoder refuses. Replicas of Lockstep 0.2.0 vote on the same
-// entries, so nothing in this file may change.
+// entries, so their results may never change.
 
 /**
  * Returns the instance that a checkpoint stores and keeps in the actor's place. Shared objects are duplicated, keys are
@@ -19,6 +20,35 @@ export function repairOrErase(definition: ActorDefinition, { actor, answers }: A
   const repaired = repair(definition, actor) ?? actor
   const row = encodeActorRow(definition.version, { actor: repaired, answers }, LEGACY_FORM)
   return row instanceof Unsupported ? new FrozenActor(row.message) : repaired
+}
+
+/** The salvaged row of an actor that a checkpoint erases. */
+export interface ErasedActor {
+  readonly type: string
+  readonly key: string
+  readonly reason: string
+  readonly row: Uint8Array
+  /** The path of the first value that was not data. */
+  readonly loss: string | undefined
+}
+
+export type Repair = (definition: ActorDefinition, resident: ResidentActor) => object
+
+/** Returns a {@link repairOrErase} for an operator's replay, which salvages each actor before it is erased. */
+export function repairOrRescue(onErased: (actor: ErasedActor) => void): Repair {
+  return (definition, resident) => {
+    let kept: object = new FrozenActor("a getter or a proxy in its state throws")
+    try {
+      kept = repairOrErase(definition, resident)
+    } catch {
+      // Replicas fail at this checkpoint.
+    }
+    if (!(kept instanceof FrozenActor)) return kept
+    let loss: string | undefined
+    const row = resident.salvagedRow(definition, (_, _key, { path }) => (loss = path))
+    onErased({ type: definition.type, key: resident.key, reason: kept.reason, row, loss })
+    return kept
+  }
 }
 
 function repair(definition: ActorDefinition, actor: object): object | undefined {

@@ -1,3 +1,4 @@
+import { NO_VALUES } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { FieldSnapshot } from "../src/workflow/actor-view.ts"
 
@@ -13,7 +14,7 @@ class Queue {
 describe("a snapshot of fields", () => {
   it("covers only the fields that are read", () => {
     const queue = new Queue()
-    const snapshot = new FieldSnapshot(queue)
+    const snapshot = new FieldSnapshot(queue, NO_VALUES.wire)
     snapshot.note("jobs")
     queue.log.pop()
     expect(snapshot.restoreIfChanged()).toBe(false)
@@ -21,7 +22,7 @@ describe("a snapshot of fields", () => {
 
   it("restores a field that a getter has changed", () => {
     const queue = new Queue()
-    const snapshot = new FieldSnapshot(queue)
+    const snapshot = new FieldSnapshot(queue, NO_VALUES.wire)
     snapshot.note("next")
     expect([queue.next, snapshot.restoreIfChanged(), queue.jobs]).toEqual([1, true, [1, 2]])
   })

@@ -14,6 +14,7 @@ import { initCommand } from "./init/command.ts"
 import { inspectCommand } from "./inspect/command.ts"
 import { keysCommand, permissionsCommand } from "./keys/command.ts"
 import { renderCommand, truncateCommand } from "./render/command.ts"
+import { rescueCommand } from "./rescue/command.ts"
 import { restoreCommand } from "./restore/command.ts"
 import { runsCommand } from "./runs/command.ts"
 import { skipCommand } from "./skip/command.ts"
@@ -50,6 +51,7 @@ export const SUBCOMMANDS = [
   editCommand,
   backupCommand,
   restoreCommand,
+  rescueCommand,
   compactCommand,
   truncateCommand,
 ] as const

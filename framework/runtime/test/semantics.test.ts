@@ -99,6 +99,67 @@ it.each([
   expect(await order().catch((error: Error) => error.name)).toBe(repetition)
 })
 
+// A log of Lockstep 0.2.0. Each of these values was stored, and returned under an idempotency key. Then an override
+// without `allow` was called.
+const STATE_4 = "5bacc0278f20d11faa6db0a1e69927b608938d10c84f6e73ba0162a23ea45509"
+const ODD: Record<string, () => unknown> = {
+  hole: () => Object.assign([], { 3: "closed" }),
+  error: () => new RangeError("late"),
+  frozen: () => Object.freeze({ b: 1, a: 2 }),
+  buffer: () => Buffer.of(1),
+  shared: () => Array.from({ length: 2 }).fill({}),
+}
+
+it("replays a log of version 4 under its own rules, and loses no actor at the switch", async () => {
+  const options = { version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) }
+  class Base {
+    @Command({ allow: ["nobody"] })
+    touch(): number {
+      return 0
+    }
+  }
+  @Replicated({ ...options, name: "fourth/Drawer" })
+  class Drawer extends Base {
+    items: Array<unknown> = []
+
+    @Command()
+    keep(kind: string): ReadonlyArray<unknown> {
+      this.items.push(ODD[kind]?.())
+      return this.items
+    }
+
+    @Command()
+    override touch(): number {
+      return this.items.length
+    }
+
+    @Query()
+    count(): number {
+      return this.items.length
+    }
+  }
+  @Replicated({ ...options, name: "fourth/Echo" })
+  class Echo {
+    @Command()
+    give(kind: string): unknown {
+      return ODD[kind]?.()
+    }
+  }
+  await using server = await serverWith("semantics-4")
+  const hosting = { determinism: "guarded" } as const
+  {
+    await using replaying = await HostGroup.start([Drawer, Echo], { server, disks: false, hosting })
+    expect(replaying.host("r0").status[0]?.stateDigest()).toBe(STATE_4)
+  }
+  await using group = await HostGroup.start([Drawer, Echo], { server, hosting })
+  await expect.poll(() => group.host("r0").status[0]?.build, { timeout: 60_000 }).toBeDefined()
+  await group.stopAll()
+  await group.startAll()
+  await using client = await group.connect()
+  for (const kind of Object.keys(ODD)) expect(await client.actor(Drawer, kind).count(), kind).toBe(1)
+  await expect(client.actor(Drawer, "hole").keep("error")).rejects.toMatchObject({ code: "StateUnsupported" })
+})
+
 function serverWith(fixture: string): Promise<Server> {
   const folder = mkdtempSync(join(tmpdir(), "lockstep-semantics-"))
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }))

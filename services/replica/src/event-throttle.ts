@@ -91,6 +91,8 @@ function kindOf(event: HostEvent): string | undefined {
     case "checkpoint-failed":
     case "truncation-failed":
       return `${event.event} ${event.group ?? ""} ${event.partition}`
+    case "salvaged":
+      return `${event.event} ${event.type}`
     case "forbidden":
       return event.event
     default:

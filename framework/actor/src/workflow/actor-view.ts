@@ -1,4 +1,4 @@
-import { decodeState, encodeState } from "@lockstep/core"
+import { decodeState, encodeState, type ValueForm } from "@lockstep/core"
 import type { ActorDefinition } from "../actor-class.ts"
 import { descriptorOf } from "../method-metadata.ts"
 
@@ -106,9 +106,11 @@ export class InstanceView {
 /** Finds changes in those fields of an object that a condition has read. The other fields cost nothing. */
 export class FieldSnapshot {
   readonly #object: object
+  readonly #form: ValueForm
   readonly #before = new Map<string, Buffer | undefined>()
 
-  constructor(object: object) {
+  constructor(object: object, form: ValueForm) {
+    this.#form = form
     this.#object = object
   }
 
@@ -125,7 +127,10 @@ export class FieldSnapshot {
     let hasChanged = false
     for (const [name, before] of this.#before) {
       if (before === undefined || this.#encode(name)?.equals(before) === true) continue
-      Object.defineProperties(this.#object, Object.getOwnPropertyDescriptors(decodeState(before)))
+      Object.defineProperties(
+        this.#object,
+        Object.getOwnPropertyDescriptors(decodeState(before, this.#form.values)),
+      )
       hasChanged = true
     }
     return hasChanged
@@ -133,7 +138,7 @@ export class FieldSnapshot {
 
   #encode(name: string): Buffer | undefined {
     try {
-      return encodeState({ [name]: Reflect.get(this.#object, name) })
+      return encodeState({ [name]: Reflect.get(this.#object, name) }, this.#form)
     } catch {
       return undefined // the field is not data
     }

@@ -31,9 +31,14 @@ import {
 import { Branch, cancellation, Parallel, RecordedStep, Task, TaskRequest } from "./task.ts"
 import type { Steps } from "./workflow-context.ts"
 import { runUserCode, UserCodeFailure, type UserCodeSite } from "../user-code.ts"
-import { siteRulesOf } from "../site-rules.ts"
 import { type AsyncScope, currentScope } from "../async-scope.ts"
-import { CURRENT_RULES, CURRENT_WORKFLOW_RULES, type WorkflowRules } from "../execution-rules.ts"
+import {
+  CURRENT_RULES,
+  CURRENT_WORKFLOW_RULES,
+  executionRulesOf,
+  valueFormOf,
+  type WorkflowRules,
+} from "../execution-rules.ts"
 import type { Ambient } from "../guard.ts"
 import { RandomStream } from "../random-stream.ts"
 
@@ -165,7 +170,7 @@ export class WorkflowExecution implements ContextHost {
       key: run.key,
       member: member.name,
       ambient: this.#ambientOf(run.id),
-      rules: siteRulesOf(run.rules),
+      rules: run.rules,
       describe: () => `the workflow ${member.target}`,
     }
     const view = createActorView(
@@ -316,8 +321,13 @@ export class WorkflowExecution implements ContextHost {
     if (isStrict && source.changedVariable !== undefined)
       return this.#refusalOfChange(`\`${source.changedVariable}\``)
     this.#mayHaveChangedVariable ||= source.mayChangeVariable
-    const fields = isStrict && source.mayWrite ? new FieldSnapshot(actor) : undefined
-    const input = isStrict && source.mayChangeVariable ? new FieldSnapshot({ args: this.#args }) : undefined
+    const form = valueFormOf(
+      this.#definition,
+      executionRulesOf(this.#entryRules.version, this.#definition, undefined),
+    )
+    const fields = isStrict && source.mayWrite ? new FieldSnapshot(actor, form) : undefined
+    const input =
+      isStrict && source.mayChangeVariable ? new FieldSnapshot({ args: this.#args }, form) : undefined
     input?.note("args")
     const before = this.#nowMs
     ;[this.#actor, this.#fields, this.#nowMs] = [actor, fields, nowMs]

@@ -19,6 +19,7 @@ import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manife
 import { findProjectGroups, type Project } from "../project/project.ts"
 import { type BackupTimes, readBackupTimes } from "./backups.ts"
 import type { DoctorFinding, DoctorObservation } from "./finding.ts"
+import { checkStoredValues } from "./stored-values.ts"
 import { checkRemovedClasses } from "./removed-classes.ts"
 import { surveyUntilCaughtUp } from "./replicas.ts"
 import {
@@ -43,6 +44,7 @@ export interface DeploymentObservations {
   /** The names of the groups to which no class on this machine belongs. */
   readonly unlisted?: ReadonlyArray<string>
   readonly backupTimes?: BackupTimes
+  readonly storedValues?: ReadonlyArray<DoctorObservation>
   readonly removedClasses?: ReadonlyArray<DoctorObservation>
   readonly load?: ReadonlyArray<DoctorObservation>
   readonly truncation: ReadonlyArray<DoctorObservation>
@@ -72,8 +74,9 @@ export async function observeDeployment(
     servers = reports.filter(({ isDisabled }) => isDisabled !== true)
     obstacles.push(...checkServersReplied(manifest, reports), ...checkClusterMembers(members))
     if (!managesServers(manifest)) await checkJetStream(connection)
-    const manifests = project
-      ? (await findProjectGroups(project, connection)).map((group) => group.manifest)
+    const listed = project && (await findProjectGroups(project, connection))
+    const manifests = listed
+      ? listed.map((group) => group.manifest)
       : groupNamesOf(manifest).map((name) => manifestOfGroup(manifest, name))
     const unlisted = await findUnlistedLiveGroups(
       connection,
@@ -86,12 +89,20 @@ export async function observeDeployment(
     const truncation = await checkTruncation(connection, surveys)
     groups = await Promise.all(groups.map((group) => withSizesAfterTruncation(connection, group)))
     const removed = await Promise.all(surveys.map((survey) => checkRemovedClasses(connection, survey)))
+    const stored = surveys.map(async (survey) => {
+      const { classes } = listed?.find((one) => one.manifest.group === survey.group) ?? {}
+      return classes
+        ? await checkStoredValues({ connection, survey, mode: classes.mode }, classes.actors)
+        : []
+    })
+    const storedValues = (await Promise.all(stored)).flat()
     const load = await Promise.all(surveys.map((survey) => measureLoad(connection, manifest, survey)))
     return {
       servers,
       groups,
       obstacles,
       truncation,
+      storedValues,
       load: load.flat(),
       removedClasses: removed.flat(),
       unlisted: project ? unlisted : [],

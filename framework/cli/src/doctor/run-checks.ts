@@ -41,7 +41,7 @@ export async function runDoctorChecks(
   const { project, gaps } = await checkZones(manifest)
   const served = await checkServedCertificates(manifest)
   const seen = await observeDeployment(manifest, project)
-  const { servers, groups, removedClasses = [], load = [] } = seen
+  const { servers, groups, removedClasses = [], storedValues = [], load = [] } = seen
   const hasPlacement = groups.some((one) => (one.manifest.voters ?? one.survey?.placement) !== undefined)
   const surveys = groups.flatMap(({ survey }) => survey ?? [])
   const replicas = surveys.flatMap((survey) => survey.replicas)
@@ -75,6 +75,7 @@ export async function runDoctorChecks(
     ],
     truncation: [...seen.truncation, ...checkEachGroup(seen, () => [])],
     ...(removedClasses.length > 0 && { "removed classes": removedClasses }),
+    ...(storedValues.length > 0 && { values: storedValues }),
     ...(splits.length > 0 && { partitions: splits }),
     ...(hasPlacement && { placement: checkEachGroup(seen, checkPlacement) }),
     ...(load.length > 0 && { load }),

@@ -37,6 +37,12 @@ export const upgradeCommand = Command.make(
       ),
       Flag.atLeast(0),
     ),
+    acceptErasure: Flag.Boolean("accept-erasure").pipe(
+      Flag.withDescription(
+        "Upgrade from Lockstep 0.2.0 although its last checkpoint may erase actors. Run lockstep rescue first",
+      ),
+      Flag.withDefault(false),
+    ),
     watch: wholeNumberFlag(
       "watch",
       "Seconds to spend comparing the old and new builds' results on live calls",

@@ -4,6 +4,7 @@ import {
   type SeriesPoint,
   type StatusTable,
   type StuckNotice,
+  salvageNoticesOf,
   statusTablesOf,
   stuckNoticesOf,
   summaryFiguresOf,
@@ -55,6 +56,8 @@ export function renderOverview(
   const { problems, health, timeMs } = overview
   const notices = new Map(stuckNoticesOf(overview).map((notice) => [notice.found, notice]))
   const items = problems.map((problem) => markup`<li>${problem}${adviceOf(notices.get(problem))}</li>`)
+  for (const { found, remedy } of salvageNoticesOf(overview))
+    items.push(markup`<li>${found}. Remedy: ${remedy}.</li>`)
   const details: Readonly<Record<string, Content>> = {
     Messages: link("/dead-letters", "Dead letters →"),
     Dissents:

@@ -88,3 +88,4 @@ export {
 } from "./status/tables.ts"
 export type { RunChange } from "../run-change.ts"
 export { unsettledSplitOf } from "../split/split-state.ts"
+export { salvageNoticesOf } from "./status/salvages.ts"

@@ -1,4 +1,4 @@
-import type { UncaughtError } from "@lockstep/actor"
+import type { Salvage, UncaughtError } from "@lockstep/actor"
 import type { CanonicalValue, Digest, ReplicaId, Roster } from "@lockstep/core"
 import type { ReplicaRole } from "./status.ts"
 import type { PrimaryLifecycleEvent, TermStarted } from "./term.ts"
@@ -20,6 +20,7 @@ export type ReplicaEvent =
   | { readonly event: "waits"; readonly detail: string }
   /** A command threw an unexpected error. */
   | ({ readonly event: "actor-threw" } & UncaughtError)
+  | ({ readonly event: "salvaged" } & Salvage)
   /** The group has skipped an execution at which this replica was stuck. */
   | ({ readonly event: "skipped"; readonly target: string } & Pick<StuckRecord, "seq" | "index" | "cause">)
   /** A new term has started, with a new primary. */

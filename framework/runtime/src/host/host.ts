@@ -320,6 +320,7 @@ function hostOf({
       return replicaReportOf(this, options, {
         forbiddenChannels: forbidden,
         oldCallers: oldCallers.names,
+        salvages: hosted.salvages,
         // After a restore, the history counts the outbox as removed even if the group never had one.
         storesRemovedOutbox:
           history.removed.includes(OUTBOX_CLASS.type) &&

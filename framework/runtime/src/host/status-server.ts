@@ -44,7 +44,7 @@ export function serveStatusRequests(
   })
 }
 
-interface ReportedFacts {
+interface ReportedFacts extends Required<Pick<ReplicaReport, "salvages">> {
   readonly forbiddenChannels: ReadonlyArray<string>
   readonly oldCallers: ReadonlyArray<string>
   readonly storesRemovedOutbox: boolean
@@ -53,7 +53,7 @@ interface ReportedFacts {
 export function replicaReportOf(
   host: Reporter,
   { actors, dataDir, drainMs }: HostOptions,
-  { forbiddenChannels, oldCallers, storesRemovedOutbox }: ReportedFacts,
+  { forbiddenChannels, oldCallers, salvages, storesRemovedOutbox }: ReportedFacts,
 ): ReplicaReport {
   const mode = strictestModeOf(actors, host.group)
   const { kind, traits, quorum, uses } = mode
@@ -71,6 +71,7 @@ export function replicaReportOf(
     inheritsOptions: true,
     workflows: Object.fromEntries(actors.map(defineActor).flatMap(workflowVersionsOf)),
     splits: true,
+    salvages,
     ...(splitObstacle && { splitObstacle }),
     ...(oldCallers.length > 0 && { oldCallers }),
     ...(forbiddenChannels.length > 0 && { forbiddenChannels }),

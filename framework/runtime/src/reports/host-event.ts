@@ -222,6 +222,15 @@ type GroupEvent =
    * reports a rejection or an exception in work that the method left behind; `seq` is then 0.
    */
   | { readonly event: "actor-threw"; readonly target: string; readonly seq: number; readonly error: string }
+  /** The value at `path`, in a large field of an actor, was not data. Only its entries and data properties remain. */
+  | {
+      readonly event: "salvaged"
+      readonly partition: number
+      readonly type: string
+      readonly key: string
+      readonly path: string
+      readonly reason: string
+    }
   /** `lockstep edit` has changed these `fields` of an actor. */
   | {
       readonly event: "actor-edited"
@@ -313,6 +322,7 @@ export function hostEventOf(event: ReplicaEvent, partition: Partition): HostEven
     case "membership":
     case "waits":
     case "skipped":
+    case "salvaged":
     case "overwritten":
     case "clock-ahead":
     case "dead-letter":

@@ -94,6 +94,8 @@ export interface ReplicaReport {
   readonly oldCallers?: ReadonlyArray<string>
   /** The version of each of the replica's workflows, by `Class.method`. Absent before 0.1.0. */
   readonly workflows?: Readonly<Record<string, number>>
+  /** Some of the last week's `salvaged` events, one for each actor. Absent before 0.3.0. */
+  readonly salvages?: ReadonlyArray<Readonly<Record<"type" | "key" | "path" | "reason", string>>>
   /** Subjects of channels that the servers have forbidden the replica to use since it started. Absent if none. */
   readonly forbiddenChannels?: ReadonlyArray<string>
 }

@@ -124,6 +124,10 @@ const ReplicaReportSchema = z.looseObject({
   drainMs: z.number(),
   usage: z.object({ cpuMs: z.number(), memoryBytes: z.number() }).optional(),
   disk: z.object({ freeBytes: z.number(), totalBytes: z.number() }).optional(),
+  salvages: z
+    .array(z.object({ type: z.string(), key: z.string(), path: z.string(), reason: z.string() }))
+    .optional()
+    .catch([]),
   forbiddenChannels: z.array(z.string()).optional(),
   partitions: z.array(
     z.looseObject({

@@ -10,6 +10,7 @@ import {
   Malformed,
   type Outcome,
   splitOutcomes,
+  decode,
 } from "@lockstep/core"
 import type { ReplicaOptions } from "../../protocol/mode.ts"
 import { BatchVoteCollector } from "./batch-vote-collector.ts"
@@ -176,7 +177,8 @@ export class OutcomeComparator {
     { voted, own }: { readonly voted: Uint8Array; readonly own: Uint8Array },
     actions: OutcomeDifference["actions"],
   ): void {
-    const isSameOutcome = Buffer.compare(voted, own) === 0
+    const isSameOutcome =
+      Buffer.compare(voted, own) === 0 || identityOf(outcomeIn(voted)) === identityOf(outcomeIn(own))
     const difference =
       isSameOutcome && actions === undefined
         ? undefined
@@ -206,7 +208,16 @@ function differingActionsOf(
 ): OutcomeDifference["actions"] {
   const actions = { voted: voted?.actions ?? [], own: own?.actions ?? [] }
   if (actions.voted.length + actions.own.length === 0) return undefined
-  return Buffer.compare(encode(actions.voted), encode(actions.own)) === 0 ? undefined : actions
+  const [theirs, ours] = [actions.voted, actions.own].map((all) => all.map(identityOf).join())
+  return theirs === ours ? undefined : actions
+}
+
+/** Earlier execution rules sort the keys of results, arguments and events, which is no difference between builds. */
+function identityOf(one: Outcome | Action): string {
+  const parts = Object.entries(one).map(([name, part]) =>
+    encode(name === "args" || name === "event" ? decode(part) : part),
+  )
+  return Buffer.concat(parts).toString("hex")
 }
 
 type Named = Pick<StoredBatchResult, "seq" | "count">

@@ -222,6 +222,8 @@ export class StateMachineReplica implements ReplicaProtocol {
     const request = wantsCheckpoint ? this.#checkpoints.earlyRequest(this.#cursor.seq) : undefined
     if (request !== undefined) outputs.push({ _tag: "Append", bytes: request })
     this.#stepVerdicts(outputs)
+    for (const salvage of this.#state.actors.takeSalvages())
+      outputs.push({ _tag: "Report", event: { event: "salvaged", ...salvage } })
     const isReleasing = this.#isExecuting && !this.#mustWithdraw
     this.#state.messaging?.poll(isReleasing ? this.#cutover.releasedUpTo : undefined, outputs)
     if (!this.#reads.isIdle) this.#serveReads(isReleasing ? this.#cutover.releasedUpTo : undefined, outputs)

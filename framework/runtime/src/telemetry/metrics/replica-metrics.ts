@@ -268,6 +268,7 @@ export const INITIAL_HOST_EVENT_COUNTS: Readonly<
   skipped: 0,
   "actor-threw": 0,
   "actor-edited": 0,
+  salvaged: 0,
   "actors-imported": 0,
   "effect-failed": 0,
   "actor-log": 0,

@@ -1,0 +1,57 @@
+import { type ActorClass, defineActor } from "@lockstep/actor"
+import { describeGroup } from "@lockstep/nats"
+import {
+  downloadLatestSnapshot,
+  erasedActorsIn,
+  type SurveyedPartition,
+  votingPartitionsOf,
+} from "@lockstep/operator"
+import { salvageNoticesOf } from "@lockstep/operator/readers"
+import { SnapshotFailed } from "@lockstep/runtime"
+import type { DoctorObservation } from "./finding.ts"
+
+const SEARCH_MS_MAX = 5000
+const NAMED_MAX = 20
+
+/** Finds the values that replicas have salvaged, and the actors that earlier execution rules have erased, or still may. */
+export async function checkStoredValues(
+  group: Omit<SurveyedPartition, "log">,
+  actors: ReadonlyArray<ActorClass>,
+): Promise<ReadonlyArray<DoctorObservation>> {
+  const { connection, mode, survey } = group
+  const [partitions, found] = [votingPartitionsOf(group), [...salvageNoticesOf(survey)]]
+  if (partitions[0] === undefined) return []
+  const { semantics = 0 } = await describeGroup(connection, partitions[0].log.group)
+  const isOld = semantics < 5
+  if (isOld && mode.storage === "shards")
+    for (const { type, values } of actors.map(defineActor))
+      if (!values.isDeclared)
+        found.push({
+          found: `${type} keeps earlier execution rules, which can erase an actor, because erasure coding records no builds`,
+          remedy: "deploy a new version of the class with `values: []` (docs/operating/erased-actors.md)",
+        })
+  const remedy =
+    "stop lockstep truncate, do not compact, and run lockstep rescue (docs/operating/erased-actors.md)"
+  let isComplete = false
+  const untilMs = performance.now() + SEARCH_MS_MAX
+  const search = async (): Promise<void> => {
+    for (const partition of partitions)
+      for await (const record of downloadLatestSnapshot(partition)) {
+        for (const { type, key, reason } of erasedActorsIn(record))
+          found.push({
+            found: `an earlier version of Lockstep has erased ${type} ${JSON.stringify(key)}, because ${reason}`,
+            remedy,
+          })
+        if (performance.now() > untilMs || found.length >= NAMED_MAX) return
+      }
+    isComplete = true
+  }
+  await search().catch((cause: unknown) => {
+    if (!(cause instanceof SnapshotFailed)) throw cause
+  })
+  const note = `only a part of group ${survey.group} was searched for erased actors; lockstep rescue searches all of it`
+  return [
+    ...found.map((one) => ({ ...one, isWarning: true })),
+    ...(isComplete || (!isOld && found.length === 0) ? [] : [{ note }]),
+  ]
+}

@@ -1,0 +1,20 @@
+import { Command } from "effect/cli"
+import { optionalFlag, timeoutFlag } from "../flags.ts"
+import { manifestFlag, toCommandHandler } from "../subcommand.ts"
+
+export const rescueCommand = Command.make(
+  "rescue",
+  {
+    manifest: manifestFlag,
+    old: optionalFlag("old", "Path of the actors module that ran at the time (default: the manifest's)"),
+    from: optionalFlag(
+      "from",
+      "Replay from this backup, which precedes the erasure (default: from the log's start)",
+    ),
+    timeout: timeoutFlag,
+  },
+  toCommandHandler(async ({ timeout, ...flags }) => {
+    const { rescueActors } = await import("./rescue.ts")
+    await rescueActors({ ...flags, timeoutMs: 1000 * timeout })
+  }),
+).pipe(Command.withDescription("Rebuild the actors that Lockstep 0.2.0 has erased, as lines for import."))

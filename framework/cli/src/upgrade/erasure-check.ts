@@ -1,0 +1,47 @@
+import { downloadLatestSnapshot, replayErasures, votingPartitionsOf } from "@lockstep/operator"
+import { errorMessageOf, formatCountOf } from "@lockstep/operator/text"
+import type { CandidateBuild } from "@lockstep/runtime"
+import { printStderr } from "../subcommand.ts"
+import { printable } from "../terminal.ts"
+import { type GroupUpgrade, refusal } from "./plan.ts"
+
+const NAMED_MAX = 5
+
+/** Refuses an upgrade from execution rules 2 to 4 if its own checkpoint, which follows those rules, would erase an actor. */
+export async function checkErasures(
+  { deployment, before, candidate, label }: GroupUpgrade,
+  running: CandidateBuild | undefined,
+): Promise<void> {
+  if (before.replicas.every(({ salvages }) => salvages !== undefined)) return // only later versions report those
+  if (running === undefined)
+    printStderr(
+      `${label}Looking for actors that the old version would erase, with the new code. If that stores other values, pass --old.`,
+    )
+  const { connection, classes, manifest } = deployment
+  const doomed: Array<string> = []
+  try {
+    for (const one of votingPartitionsOf({ connection, mode: classes.mode, survey: before })) {
+      const partition = { ...one, survey: await deployment.survey() }
+      const latest = downloadLatestSnapshot(partition)
+      for (const { type, key, reason } of await replayErasures(
+        partition,
+        (running ?? candidate).actors,
+        latest,
+        manifest.watchdogCpuMsMax,
+      ))
+        doomed.push(`${type} ${JSON.stringify(key)} (${reason})`)
+    }
+  } catch (cause) {
+    throw refusal(
+      `${label}could not tell whether the upgrade would erase an actor: ${errorMessageOf(cause)}`,
+      "run the same command again, or skip this check with --accept-erasure",
+    )
+  }
+  if (doomed.length > 0)
+    throw refusal(
+      printable(
+        `${label}the next checkpoint of the old version erases ${formatCountOf(doomed.length, "actor")}, and an upgrade takes one: ${doomed.slice(0, NAMED_MAX).join(", ")}`,
+      ),
+      "restart nothing, and make no backup yet. Save the actors with lockstep rescue > rescued.jsonl, and follow docs/operating/erased-actors.md",
+    )
+}

@@ -1,0 +1,84 @@
+import { openConnection, updateStream } from "@lockstep/nats"
+import { connectDynamic } from "lockstep/dynamic"
+import { expect, it } from "vitest"
+import { Deployment } from "../src/deployment/deployment.ts"
+import { connectionOptionsOf, operatorConnectionOptionsOf } from "../src/keys/operator.ts"
+import { readManifest } from "../src/manifest/read.ts"
+import { checkErasures } from "../src/upgrade/erasure-check.ts"
+import type { GroupUpgrade } from "../src/upgrade/plan.ts"
+import { Deployed } from "./deployed.ts"
+
+// A group with erasure coding records no builds, so a class without `values` keeps the rules that its log names.
+const SOURCE = `import * as l from "lockstep"
+const mode = l.stateMachine({ faults: 1, faultModel: "byzantine", checkpoints: l.erasureCoded({ data: 2, parity: 1 }) })
+export const actors = [{ name: "Old" }, { name: "New", values: [] }].map((options) => {
+  class Account {
+    balance = 0
+    notes = []
+    add(cents) { return (this.balance += cents) }
+    note() { this.notes = [new (class Fee { cents = 3 })(), ...Array(300).fill(0)] }
+  }
+  for (const name of ["add", "note"]) l.Command()(Account.prototype, name, Object.getOwnPropertyDescriptor(Account.prototype, name))
+  l.Replicated({ ...options, version: 1, mode })(Account)
+  return Account
+})`
+
+it("foresees, names and rescues an actor that execution rules 4 erase, and reports a salvage", async () => {
+  await using bank = new Deployed(SOURCE)
+  await bank.render()
+  bank.supervisor.start()
+  await bank.succeed("apply")
+  const file = bank.project.path("lockstep.yaml")
+  const restart = async () => {
+    await Promise.all(["r0", "r1", "r2"].map((name) => bank.supervisor.stop(name)))
+    bank.supervisor.start("r0", "r1", "r2")
+    await bank.succeed("apply")
+  }
+  await using connection = await openConnection({
+    ...operatorConnectionOptionsOf(readManifest(file)),
+    name: "test",
+  })
+  await updateStream(connection, "LOG_bank_0", (config) => ({
+    ...config,
+    metadata: { ...config.metadata, "lockstep.semantics": "4" },
+  }))
+  await restart()
+  const login = connectionOptionsOf(readManifest(file), "caller-shop")
+  await using client = await connectDynamic({ ...login, group: "bank", limits: { deadlineMs: 60_000 } })
+  const add = async (type: string, cents: number) => (await client.call(type, "ada", "add", [cents])).result
+  for (const type of ["Old", "New"]) await add(type, 100)
+  await bank.succeed("backup", "before.backup")
+  await client.call("Old", "ada", "note", [])
+  await add("Old", 20)
+
+  await using groups = await Deployment.openAll(await Deployment.readProject(file), 60_000)
+  const [deployment, survey] = [groups[0]!, await bank.survey()]
+  const before = { ...survey, replicas: survey.replicas.map(({ salvages: _, ...earlier }) => earlier) }
+  const upgrade = { deployment, before, label: "", candidate: deployment.classes } as unknown as GroupUpgrade
+  await expect(checkErasures(upgrade, undefined)).rejects.toThrow(
+    /erases 1 actor.*Old "ada" \(state\.notes\[0\] is an instance of Fee/,
+  )
+  const foreseen = await bank.succeed("rescue")
+
+  await client.call("New", "ada", "note", [])
+  await bank.succeed("backup", "after.backup")
+  await restart()
+  await expect(add("Old", 5)).rejects.toMatchObject({ code: "StateUnsupported" })
+  const { stdout: findings } = await bank.project.run("doctor")
+  for (const found of [
+    'has erased Old "ada"',
+    "Old keeps earlier execution rules",
+    'a value of New "ada" was not data',
+  ])
+    expect(findings.replaceAll(/\s+/g, " ")).toContain(found)
+
+  expect(await bank.project.run("rescue", "--from", "after.backup")).toMatchObject({ code: 1, stdout: "" })
+  expect([await bank.succeed("rescue"), await bank.succeed("rescue", "--from", "before.backup")]).toEqual([
+    foreseen,
+    foreseen,
+  ])
+  bank.project.write("rescued.jsonl", foreseen)
+  await bank.succeed("import", "--overwrite", "rescued.jsonl")
+  expect([await add("Old", 1), await add("New", 1)]).toEqual([121, 101])
+  expect(await bank.succeed("rescue")).toBe("")
+}, 400_000)

@@ -1,0 +1,167 @@
+import {
+  ACTOR_ROW_PREFIX,
+  type ActorClass,
+  defineActors,
+  erasureReasonOf,
+  OUTBOX_CLASS,
+  parseActorRowId,
+} from "@lockstep/actor"
+import {
+  type Entry,
+  initialRoster,
+  LEGACY_SEMANTICS_VERSION,
+  NO_VALUES,
+  ReplicaId,
+  type Roster,
+  GroupName,
+  Partition,
+} from "@lockstep/core"
+import { describeGroup, foundersOf, logSemanticsOf, openLogTail } from "@lockstep/nats"
+import {
+  type Checkpoint,
+  CheckpointCertificateScanner,
+  decodeBucket,
+  type Erasure,
+  ErasureReplay,
+} from "@lockstep/replication"
+import {
+  allowTelemetryInCommands,
+  possibleBuildsOf,
+  codingOf,
+  partitionReportIn,
+  SnapshotFailed,
+  type SnapshotRecord,
+  Trial,
+} from "@lockstep/runtime"
+import { downloadSnapshot, type PartitionAccess } from "../backup/download.ts"
+import type { GroupStatusSnapshot } from "../readers/status/survey.ts"
+
+// Under execution rules 2 to 4, a checkpoint erases an actor that it cannot encode. Nothing here requests one.
+
+/** A partition of a state machine, up to the entry that ended its log at the time of the survey. */
+export interface SurveyedPartition extends PartitionAccess {
+  readonly survey: GroupStatusSnapshot
+}
+
+/** Downloads the latest checkpoint that a quorum has attested. Throws SnapshotFailed. */
+export async function* downloadLatestSnapshot(access: SurveyedPartition): AsyncGenerator<SnapshotRecord> {
+  const { log, mode, survey } = access
+  // A liar could name a position after the last checkpoint.
+  const positions = survey.replicas.map((one) => partitionReportIn(one, log.partition)?.durable ?? 0)
+  const after = positions.toSorted((a, b) => b - a)[mode.quorum - 1] ?? 0
+  const quorum = { votes: mode.quorum, holders: Math.max(mode.quorum, codingOf(mode)?.data ?? 1) }
+  const roster = survey.rosters[log.partition] as Roster // the survey has each partition's
+  const scanner = new CheckpointCertificateScanner({ from: after + 1, roster, quorum })
+  if (after > 0) await readLog(access, after, (entries) => scanner.read(entries))
+  const { durable, holders } = scanner
+  if (durable === undefined && after > 0) throw new SnapshotFailed("the log certifies no checkpoint")
+  const running = holders.filter((name) => !survey.silent.includes(name))
+  yield* downloadSnapshot(
+    access,
+    durable === undefined ? [] : running.map((replica) => ({ ...durable, replica })),
+  )
+}
+
+/** Returns the erased actors in one record of a state machine's snapshot. */
+export function erasedActorsIn(
+  record: SnapshotRecord,
+): ReadonlyArray<Pick<Erasure, "type" | "key" | "reason">> {
+  if (record._tag !== "Bucket") return []
+  return [...decodeBucket(record.bytes, record.index)].flatMap(([id, row]) => {
+    const name = id.startsWith(ACTOR_ROW_PREFIX) ? parseActorRowId(id) : undefined
+    const reason = name === undefined || name.type === OUTBOX_CLASS.type ? undefined : erasureReasonOf(row)
+    return name === undefined || reason === undefined ? [] : { ...name, reason }
+  })
+}
+
+/**
+ * Replays the log with these classes, from a snapshot or else from its start. Returns the actors that its checkpoints have
+ * erased, or that the next one will. Holds the partition's actors in memory.
+ */
+export async function replayErasures(
+  access: SurveyedPartition,
+  actors: ReadonlyArray<ActorClass>,
+  snapshot: AsyncIterable<SnapshotRecord> | undefined,
+  cpuMsMax?: number,
+): Promise<ReadonlyArray<Erasure>> {
+  const { connection, log, mode } = access
+  const group = await describeGroup(connection, log.group)
+  allowTelemetryInCommands()
+  // A class with `values` would get the present rules.
+  const definitions = new Map(
+    Array.from(defineActors(actors), ([type, one]) => [type, { ...one, values: NO_VALUES }]),
+  )
+  const replay = new ErasureReplay(
+    {
+      ...log,
+      replica: ReplicaId("gate"),
+      partitions: group.partitions,
+      tags: group.tags,
+      roster: initialRoster(foundersOf(group, log.partition)),
+      logId: group.logIds[log.partition] ?? "",
+      semantics: logSemanticsOf(group, log.partition) ?? LEGACY_SEMANTICS_VERSION,
+      callers: group.authority === undefined ? "anonymous" : "named",
+      determinism: "guarded",
+      definitions,
+    },
+    { votes: mode.quorum, checkpoint: await checkpointOf(snapshot), builds: await possibleBuildsOf(actors) },
+  )
+  using trial = new Trial(cpuMsMax)
+  await readLog(access, replay.seq, (entries) => replay.survey(entries))
+  await readLog(access, replay.seq, (entries) => trial.run(() => replay.execute(entries)))
+  return trial.run(() => replay.finish())
+}
+
+async function checkpointOf(
+  snapshot: AsyncIterable<SnapshotRecord> | undefined,
+): Promise<Checkpoint | undefined> {
+  let header: Uint8Array = new Uint8Array()
+  const rows: Array<readonly [string, Uint8Array]> = []
+  for await (const record of snapshot ?? [])
+    if (record._tag === "Partition") header = Buffer.from(record.header)
+    else for (const row of decodeBucket(Buffer.from(record.bytes), record.index)) rows.push(row)
+  return header.length === 0 ? undefined : { header, rows }
+}
+
+const SILENCE_MS_MAX = 15_000
+
+async function readLog(
+  { connection, log, survey }: SurveyedPartition,
+  after: number,
+  read: (entries: ReadonlyArray<Entry>) => void,
+): Promise<void> {
+  const end = survey.logs.find(({ partition }) => partition === log.partition)?.lastSeq ?? 0
+  if (after >= end) return
+  const { promise, resolve, reject } = Promise.withResolvers<void>()
+  const timer = setTimeout(() => reject(new SnapshotFailed("the log cannot be read")), SILENCE_MS_MAX)
+  const onEntries = (entries: ReadonlyArray<Entry>): void => {
+    try {
+      if ((entries[0]?.seq ?? 0) > after + 1)
+        throw new SnapshotFailed(`the log no longer has entry ${after + 1}`)
+      read(entries.filter(({ seq }) => seq > after && seq <= end))
+      after = Math.max(after, entries.at(-1)?.seq ?? 0)
+      timer.refresh()
+      if (after >= end) resolve()
+    } catch (cause) {
+      reject(cause)
+    }
+  }
+  const tail = openLogTail(
+    connection,
+    { ...log, from: () => after + 1 },
+    { onLogInfo() {}, onUnavailable() {}, onEntries },
+  )
+  await promise.finally(() => {
+    clearTimeout(timer)
+    tail.close()
+  })
+}
+
+/** Returns the partitions of a group, or none if it is no state machine. */
+export function votingPartitionsOf(group: Omit<SurveyedPartition, "log">): ReadonlyArray<SurveyedPartition> {
+  if (group.mode.traits.decides !== "votes") return []
+  return group.survey.rosters.map((_, index) => ({
+    ...group,
+    log: { group: GroupName(group.survey.group), partition: Partition(index) },
+  }))
+}
