@@ -22,6 +22,7 @@ export const actors = [{ name: "Old" }, { name: "New", values: [] }].map((option
   l.Replicated({ ...options, version: 1, mode })(Account)
   return Account
 })`
+const REPLICAS = ["replica-r0", "replica-r1", "replica-r2"]
 
 it("foresees, names and rescues an actor that execution rules 4 erase, and reports a salvage", async () => {
   await using bank = new Deployed(SOURCE)
@@ -30,8 +31,8 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   await bank.succeed("apply")
   const file = bank.project.path("lockstep.yaml")
   const restart = async () => {
-    await Promise.all(["r0", "r1", "r2"].map((name) => bank.supervisor.stop(name)))
-    bank.supervisor.start("r0", "r1", "r2")
+    await Promise.all(REPLICAS.map((name) => bank.supervisor.stop(name)))
+    bank.supervisor.start(...REPLICAS)
     await bank.succeed("apply")
   }
   await using connection = await openConnection({
