@@ -1,4 +1,4 @@
-import type { Mode, ValueClasses } from "@lockstep/core"
+import { type Mode, type ValueClasses, LEGACY_FORM, type ValueForm } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { ContextParameterClassification } from "./context-usage.ts"
 import type { Migration } from "./migration.ts"
@@ -46,6 +46,8 @@ export interface ActorMethod {
   readonly isAsynchronous: boolean
   readonly args: ReadonlyArray<StandardSchemaV1> | undefined
   readonly returns: StandardSchemaV1 | undefined
+  /** The form of the arguments and outcomes, with the value classes that they may hold. */
+  readonly form: ValueForm
   /** Names of the callers that may call the method. Undefined allows every caller. */
   readonly allow: ReadonlySet<string> | undefined
   /**
@@ -76,7 +78,7 @@ export interface ActorMethod {
   readonly inherited?: ReadonlyArray<InheritableOption>
   /** Explains each kind of schema that an override could not inherit. */
   readonly warnings?: ReadonlyArray<string>
-  /** The method as rules up to 4 read it, if that differs. */
+  /** The method as rules up to 4 read it. A built-in method is the same under all rules. */
   readonly earlier?: ActorMethod
 }
 
@@ -101,6 +103,7 @@ export function builtInMethod(name: string, kind: ActorMethod["kind"]): ActorMet
     isAsynchronous: false,
     args: undefined,
     returns: undefined,
+    form: LEGACY_FORM,
     allow: undefined,
     lastParameter: "argument",
     parameters: 1,

@@ -1,5 +1,4 @@
-import { isDeepStrictEqual } from "node:util"
-import { backloggedRefusalFor, type ByteReader, type RefusalReason } from "@lockstep/core"
+import { backloggedRefusalFor, type ByteReader, type RefusalReason, isStackOverflow } from "@lockstep/core"
 import { accessDenialReason, type CallerIdentityMode, callerNameOf, messageDenialReason } from "./access.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { argumentCountProblem, readArguments } from "./argument-bytes.ts"
@@ -14,8 +13,9 @@ import {
 import { type ReceivedMessage, type Action } from "./messaging.ts"
 import { FrozenActor } from "./row.ts"
 import { SCHEMA_THREW, validateArgumentsAtReplica } from "./validation/enforcement.ts"
-import { runUserCode, type UserCodeSite } from "./user-code.ts"
+import { runUserCode, type UserCodeSite, UserCodeFailure } from "./user-code.ts"
 import { isDeleting } from "./action-context.ts"
+import { isEqualData } from "./values.ts"
 
 // Replicas vote on the refusals in this file, and so on the order of its checks. Change either only with
 // `SEMANTICS_VERSION`.
@@ -128,7 +128,7 @@ export class Admission {
     const count = args.findIndex((_, index) => callDigestOf(member, args.slice(0, index)) === digest)
     const filled = args.slice(0, count)
     if (count < 0 || this.validate(method, filled) !== undefined) return false
-    return args.every((argument, index) => index < count || isDeepStrictEqual(argument, filled[index]))
+    return args.every((argument, index) => index < count || isEqualData(argument, filled[index], member.form))
   }
 
   /**
@@ -197,7 +197,9 @@ class SchemaSite implements UserCodeSite {
   validate(method: CalledMethod, args: Array<unknown>): string | undefined {
     if (this.#method !== method) this.#method = method
     this.#problem = SCHEMA_THREW
-    runUserCode(this, this.#validate, method, args)
+    const failure = runUserCode(this, this.#validate, method, args)
+    if (UserCodeFailure.is(failure) && method.member.form.kind !== "legacy" && isStackOverflow(failure.error))
+      return "a schema has overflowed the stack"
     return this.#problem
   }
 

@@ -1,4 +1,4 @@
-import { type ByteReader, type CanonicalValue, decodeFrom, Malformed } from "@lockstep/core"
+import { type ByteReader, type CanonicalValue, decodeFrom, Malformed, Unsupported } from "@lockstep/core"
 import type { ActorMethod } from "./actor-class.ts"
 import { type IdempotentCall, readIdempotentCall } from "./idempotency.ts"
 import { hasInstanceIndexesArgument } from "./rehydrate.ts"
@@ -14,15 +14,18 @@ export function readArguments(
   member: ActorMethod,
   reader: ByteReader,
 ): Array<unknown> | IdempotentCall | string {
+  const { form } = member
   let sent: CanonicalValue
+  let keyed: IdempotentCall | undefined
   try {
-    sent = decodeFrom(reader)
+    sent = decodeFrom(reader, form.kind === "legacy" ? form : form.values.arguments)
     reader.end()
+    keyed = Array.isArray(sent) ? undefined : readIdempotentCall(member, sent)
   } catch (cause) {
-    if (cause instanceof Malformed) return `the arguments are malformed: ${cause.message}`
+    if (cause instanceof Malformed || cause instanceof Unsupported)
+      return `the arguments are malformed: ${cause.message}`
     throw cause
   }
-  const keyed = Array.isArray(sent) ? undefined : readIdempotentCall(member, sent)
   const args = keyed?.args ?? sent
   if (!Array.isArray(args)) return "the arguments are not a list"
   // queries change nothing, so they are not deduplicated

@@ -4,10 +4,12 @@ import {
   InvalidArgument,
   type ByteSlice,
   Unsupported,
+  requireFreeStack,
 } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { ActorMethod } from "./actor-class.ts"
 import { convertArgumentsToPlainData } from "./rehydrate.ts"
+import { ignoreRejection } from "./promise.ts"
 
 /**
  * Validates a call's arguments against their schemas and returns their canonical encoding. Returns a promise
@@ -21,7 +23,7 @@ export function encodeArguments(
   const { target } = member
   if (member.args === undefined) {
     checkHints(target, member, args)
-    return encodeChecked(target, args)
+    return encodeChecked(member, args)
   }
   // An omitted argument is validated as undefined.
   if (args.length > member.args.length)
@@ -29,9 +31,26 @@ export function encodeArguments(
   const results = member.args.map((schema, i) => applySchema(member, "args", schema, args[i]))
   if (results.some((result) => result instanceof Promise))
     return Promise.all(results.map((result) => Promise.resolve(result))).then((settled) =>
-      encodeChecked(target, values(target, settled), member.args),
+      encodeChecked(member, values(target, settled)),
     )
-  return encodeChecked(target, values(target, results as ReadonlyArray<Validated>), member.args) // none is a promise
+  return encodeChecked(member, values(target, results as ReadonlyArray<Validated>)) // none is a promise
+}
+
+/** Like {@link encodeArguments}, inside user code that cannot wait. Replicas vote on the errors. */
+export function encodeArgumentsAtReplica(
+  member: ActorMethod,
+  args: ReadonlyArray<unknown>,
+  use: "message" | "step",
+): ByteSlice {
+  try {
+    const encoded = encodeArguments(member, args)
+    if (!(encoded instanceof Promise)) return encoded
+    ignoreRejection(encoded)
+    throw new InvalidArgument(member.target, `the arguments of a ${use} cannot have an asynchronous schema`)
+  } catch (cause) {
+    if (member.form.kind !== "legacy") requireFreeStack()
+    throw cause
+  }
 }
 
 /** Applies the method's `returns` schema to a result. Throws TypeError if the schema rejects it. */
@@ -85,17 +104,16 @@ export function formatSchemaIssues(issues: ReadonlyArray<StandardSchemaV1.Issue>
 }
 
 function encodeChecked(
-  target: string,
+  { target, args: schemas = [], form }: ActorMethod,
   args: ReadonlyArray<unknown>,
-  schemas: ReadonlyArray<StandardSchemaV1> = [],
 ): ByteSlice {
   try {
-    return encodeIntoSharedBuffer(args, "arguments")
+    return encodeIntoSharedBuffer(args, "arguments", form)
   } catch (cause) {
     if (!(cause instanceof Unsupported)) throw cause
-    const data = convertArgumentsToPlainData(schemas, args)
+    const data = convertArgumentsToPlainData(schemas, args, form)
     if (data === undefined) throw new InvalidArgument(target, cause.message)
-    return encodeIntoSharedBuffer(data, "arguments")
+    return encodeIntoSharedBuffer(data, "arguments", form)
   }
 }
 

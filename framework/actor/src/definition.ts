@@ -1,5 +1,12 @@
 import "reflect-metadata"
-import { encodeState, type Mode, Unsupported } from "@lockstep/core"
+import {
+  encodeState,
+  type Mode,
+  Unsupported,
+  LEGACY_FORM,
+  requireFreeStack,
+  type ValueForm,
+} from "@lockstep/core"
 import type { ActorClass, ActorDefinition, ActorMethod, InheritableOption } from "./actor-class.ts"
 import { type ClassMetadata, CLASS_METADATA_KEY, type ReplicatedOptions } from "./decorators.ts"
 import { classifyDeclaredParameter } from "./context-parameter.ts"
@@ -70,7 +77,7 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
   }
   const options = readOptions(actorClass)
   const values = readValueClasses(options.name, options.values, fail)
-  const { members, helpers } = readMethods(actorClass, options)
+  const { members, helpers } = readMethods(actorClass, options, values.wire)
   const definition: ActorDefinition = Object.freeze({
     type: options.name,
     version: options.version,
@@ -222,6 +229,7 @@ function isMode(value: unknown): value is Mode {
 function readMethods(
   actorClass: ActorClass,
   { name: type, mode, messaging = false }: ReplicatedOptions,
+  form: ValueForm,
 ): Pick<ActorDefinition, "members" | "helpers"> {
   const members = new Map<string, ActorMethod>()
   const helpers = new Set<string>()
@@ -242,6 +250,7 @@ function readMethods(
             type,
             mode,
             messaging,
+            form,
           }),
         )
       else if (inheritsDecorator(at, name)) failMember(actorClass, name, ...OVERRIDE)
@@ -292,15 +301,20 @@ function readMethod(actorClass: ActorClass, at: object, name: string, how: Decor
     last < 0 || hints[last] !== undefined
       ? usage
       : classifyDeclaredParameter(how.implementation, last, { usage, hasSchemas: args !== undefined })
-  if (lastParameter === usage && inherited.length + warnings.length === 0) return member
   let earlier = member
   try {
-    earlier = readMember(actorClass, at, name, how)
+    if (inherited.length > 0) earlier = readMember(actorClass, at, name, how)
   } catch (cause) {
     // A method that is valid only with its inherited schemas has never run under earlier rules.
     if (!(cause instanceof DefinitionError)) throw cause
   }
-  return Object.freeze({ ...member, lastParameter, inherited, warnings, earlier })
+  return Object.freeze({
+    ...member,
+    lastParameter,
+    inherited,
+    warnings,
+    earlier: Object.freeze({ ...earlier, form: LEGACY_FORM }),
+  })
 }
 
 interface DecoratedMethod {
@@ -309,11 +323,12 @@ interface DecoratedMethod {
   readonly type: string
   readonly mode: Mode
   readonly messaging: boolean
+  readonly form: ValueForm
 }
 
 /** Reads and validates a method with exactly the recorded options. */
 function readMember(actorClass: ActorClass, at: object, name: string, how: DecoratedMethod): ActorMethod {
-  const { implementation, recorded, type, mode, messaging } = how
+  const { implementation, recorded, type, mode, messaging, form } = how
   const fail = (problem: string, remedy: string): never => failMember(actorClass, name, problem, remedy)
   const returned: unknown = Reflect.getOwnMetadata("design:returntype", at, name)
   const kind = implementation.constructor.name
@@ -333,7 +348,7 @@ function readMember(actorClass: ActorClass, at: object, name: string, how: Decor
       "Rename the method",
     )
   const { args, returns, allow } = recorded.options
-  checkMethodOptions(recorded, fail)
+  checkMethodOptions(recorded, form, fail)
   const signature = readParameters(at, name, implementation.length, args?.length, fail)
   const last = args?.length ?? signature.parameters - 1
   const isPrimitive = last < 0 || signature.hints[last] !== undefined
@@ -344,6 +359,7 @@ function readMember(actorClass: ActorClass, at: object, name: string, how: Decor
     isAsynchronous,
     args,
     returns,
+    form,
     implementation,
     allow: allow === "anyone" ? undefined : allow && new Set(allow),
     lastParameter: isPrimitive
@@ -356,6 +372,7 @@ function readMember(actorClass: ActorClass, at: object, name: string, how: Decor
 
 function checkMethodOptions(
   { kind, options: { args, returns, allow } }: MethodMetadata,
+  form: ValueForm,
   fail: (problem: string, remedy: string) => never,
 ): void {
   if (
@@ -379,11 +396,11 @@ function checkMethodOptions(
         "an HttpRequest must be the only argument of a command or workflow",
         "Use @Command() or @Workflow(), and read other values from the request or the actor's key",
       )
-    const wanted = findUnserializableClassName(schema)
+    const wanted = findUnserializableClassName(schema, form)
     if (wanted !== undefined)
       fail(
         `the schema of argument ${i + 1} expects an instance of ${wanted}, which cannot be serialised`,
-        "Declare the argument as plain data, and construct the instance inside the method. For an Effect Option, use Schema.UndefinedOr(…). For your own class, use Schema.Class or a Zod object with a transform",
+        "Declare the argument as plain data, and construct the instance inside the method. For an Effect Option, use Schema.UndefinedOr(…). For your own class, list it in `values` of @Replicated, or use Schema.Class or a Zod object with a transform",
       )
   }
 }
@@ -473,6 +490,7 @@ export function newActor(actorClass: ActorClass): object {
   try {
     return constructActor({ type: actorClass.name, actorClass })
   } catch (cause) {
+    requireFreeStack() // `context.send()` may be the first to use a class
     throw new DefinitionError({
       actorClass: actorClass.name,
       problem: `the constructor threw: ${cause instanceof Error ? cause.message : String(cause)}`,

@@ -94,6 +94,7 @@ export function admitCommand(job: Job, index: number, actor: JobActor): Admitted
   if (answer instanceof Refusal) return refuse(answer.reason, answer.detail)
   if (answer !== undefined) {
     outcomes.repeated(answer)
+    if (message === undefined) outcomes.downgradeLast()
     if (keyed && !loaded.hasAnsweredInBatch(keyed)) outcomes.keep(index) // executed in an earlier batch
     return undefined
   }

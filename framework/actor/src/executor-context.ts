@@ -127,7 +127,8 @@ export class SingleReplicaActorContext extends ActionContext implements ActorCon
       member,
       command: { message },
     } = this.#admitted
-    return { definition, member, rules: CURRENT_RULES, message, routes: this.#execution.routes }
+    const { routes, legacyReaders } = this.#execution
+    return { definition, member, rules: CURRENT_RULES, message, routes, legacyReaders }
   }
 
   get #identity(): CommandIdentity {

@@ -205,3 +205,4 @@ export {
   type QuarantinedMethod,
   SKIPPED_DETAIL,
 } from "./quarantine.ts"
+export { VALUES_METHOD } from "./values.ts"

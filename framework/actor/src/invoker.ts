@@ -5,6 +5,7 @@ import {
   readerOf,
   isStackOverflow,
   copyState,
+  type ValueForm,
 } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import { readArguments, needsContextArgument } from "./argument-bytes.ts"
@@ -131,8 +132,10 @@ export class ActorMethodInvoker {
       member: member.name,
     }
     const thrown = this.hasOverflowed ? new RangeError() : error
-    if (runUserCode(site, writeOutcomeForError, writer, thrown, rules) === "uncaught")
-      this.#reportError(method, key, position, error)
+    const kind = runUserCode(site, () => writeOutcomeForError(writer, thrown, rules, member.form))
+    if (kind === "uncaught") this.#reportError(method, key, position, error)
+    else if (UserCodeFailure.is(kind) && isStackOverflow(kind.error))
+      this.#writeError(writer, method, key, position, kind.error)
   }
 
   #reportError(method: CalledMethod, key: string, position: CommandPosition, error: unknown): void {
@@ -181,12 +184,12 @@ export class ActorMethodInvoker {
     const start = writer.length
     const isGuarded = method.rules.guardsResults
     if (!isGuarded) this.#context.end()
-    const isRead = isResultRead(position.message)
+    const form = isResultRead(position.message) ? member.form : undefined
     const outcome = UserCodeFailure.is(value)
       ? value
       : isGuarded
-        ? runUserCode(this.#site, writeResult, writer, value, isRead)
-        : tryWriteResult(writer, value, isRead)
+        ? runUserCode(this.#site, writeResult, writer, value, form)
+        : tryWriteResult(writer, value, form)
     if (isGuarded) this.#context.end()
     this.actions = this.#context.takeActions()
     if (outcome === "written") return
@@ -205,22 +208,23 @@ export class ActorMethodInvoker {
   }
 }
 
-function writeResult(writer: ByteWriter, value: unknown, isRead: boolean): "written" | "promise" {
+/** `form` is undefined if nobody reads the result. */
+function writeResult(writer: ByteWriter, value: unknown, form: ValueForm | undefined): "written" | "promise" {
   if (isThenable(value)) {
     ignoreRejection(value)
     return "promise"
   }
-  writeOutcomeForReturnValue(writer, isRead ? value : undefined)
+  writeOutcomeForReturnValue(writer, form && value, form)
   return "written"
 }
 
 function tryWriteResult(
   writer: ByteWriter,
   value: unknown,
-  isRead: boolean,
+  form: ValueForm | undefined,
 ): "written" | "promise" | UserCodeFailure {
   try {
-    return writeResult(writer, value, isRead)
+    return writeResult(writer, value, form)
   } catch (error) {
     return new UserCodeFailure(error, undefined)
   }

@@ -1,3 +1,4 @@
+import { LEGACY_FORM } from "@lockstep/core"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import type { ActorContext } from "./actor-context.ts"
 import { EXPIRE_METHOD, type ReceivedMessage } from "./messaging.ts"
@@ -36,6 +37,7 @@ const EXPIRE: ActorMethod = {
   isAsynchronous: false,
   args: undefined,
   returns: undefined,
+  form: LEGACY_FORM,
   allow: undefined,
   lastParameter: "context",
   parameters: 1,

@@ -1,13 +1,14 @@
 import {
   ByteWriter,
   downgradeOutcomeForOldClient,
-  isSuccessOutcomeAtOffset,
   markOutcomeRolledBack,
   type RefusalReason,
   writeRefusedOutcome,
   encodeRefusedOutcome,
   isOutcomeOfExecutedCommand,
   isRolledBackOutcome,
+  type ValueForm,
+  makeOutcomeBare,
 } from "@lockstep/core"
 import {
   RESULT_BYTES_MAX,
@@ -21,6 +22,8 @@ import { CURRENT_RULES } from "./execution-rules.ts"
 export class OutcomeBuffer {
   /** The id of the client that will read the outcomes. Determines their format. */
   client = ""
+  /** True while a peer that stores the outcomes cannot read the wire form. */
+  isBare = false
   readonly #writer = new ByteWriter(1024)
   /** The end offset of each outcome. */
   #ends: Array<number> = []
@@ -42,10 +45,10 @@ export class OutcomeBuffer {
   }
 
   /** Appends a return value. If a getter in the value throws, rethrows and appends nothing. */
-  returned(value: unknown): void {
+  returned(value: unknown, form?: ValueForm): void {
     const start = this.#writer.length
     try {
-      writeOutcomeForReturnValue(this.#writer, value)
+      writeOutcomeForReturnValue(this.#writer, value, form)
     } catch (cause) {
       this.#writer.truncate(start)
       throw cause
@@ -57,9 +60,9 @@ export class OutcomeBuffer {
    * Appends a thrown error. Returns `"uncaught"` if it is not an ActorError, which most likely indicates a
    * bug.
    */
-  threw(error: unknown): "refusal" | "uncaught" {
+  threw(error: unknown, form: ValueForm): "refusal" | "uncaught" {
     const start = this.#writer.length
-    const kind = writeOutcomeForError(this.#writer, error, CURRENT_RULES)
+    const kind = writeOutcomeForError(this.#writer, error, CURRENT_RULES, form)
     this.#end(start)
     return kind
   }
@@ -80,9 +83,9 @@ export class OutcomeBuffer {
 
   /** Appends the outcome that a call's idempotency key has led to. */
   repeated(outcome: Uint8Array): void {
+    const start = this.#writer.length
     this.#writer.raw(outcome)
-    this.#ends.push(this.#writer.length)
-    this.downgradeLast()
+    this.#end(start)
   }
 
   /**
@@ -101,7 +104,6 @@ export class OutcomeBuffer {
    */
   downgradeLast(): void {
     const start = this.#ends.at(-2) ?? 0
-    if (isSuccessOutcomeAtOffset(this.#writer, start)) return
     downgradeOutcomeForOldClient(this.#writer, start, this.client)
     this.#ends[this.#ends.length - 1] = this.#writer.length
   }
@@ -154,6 +156,7 @@ export class OutcomeBuffer {
   }
 
   #end(start: number): void {
+    if (this.isBare) makeOutcomeBare(this.#writer, start)
     const size = this.#writer.length - start
     if (size <= RESULT_BYTES_MAX) {
       this.#ends.push(this.#writer.length)

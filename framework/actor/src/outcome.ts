@@ -8,8 +8,10 @@ import {
   writeThrownErrorOutcome,
   isException,
   markError,
+  type ValueForm,
 } from "@lockstep/core"
 import { type ExecutionRules } from "./execution-rules.ts"
+import { rethrowOverflow } from "./values.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -38,11 +40,11 @@ export function writeResultTooLargeRefusal(writer: ByteWriter, size: number | "m
  * Writes a command's return value, or a refusal if it is too large or not plain data. Rethrows other errors,
  * such as one from a getter in the value.
  */
-export function writeOutcomeForReturnValue(writer: ByteWriter, value: unknown): void {
+export function writeOutcomeForReturnValue(writer: ByteWriter, value: unknown, form?: ValueForm): void {
   const start = writer.length
   writer.setLimit(WRITTEN_BYTES_MAX)
   try {
-    writeReturnedOutcome(writer, value)
+    writeReturnedOutcome(writer, value, form)
     writer.setLimit()
   } catch (cause) {
     writer.setLimit()
@@ -55,12 +57,13 @@ export function writeOutcomeForReturnValue(writer: ByteWriter, value: unknown): 
 
 /**
  * Writes the outcome for an error that a command threw. Returns `"uncaught"` if it is not an ActorError,
- * which most likely indicates a bug.
+ * which most likely indicates a bug. Throws only if reading the error overflows the stack.
  */
 export function writeOutcomeForError(
   writer: ByteWriter,
   error: unknown,
   rules?: Pick<ExecutionRules, "marksErrors">,
+  form?: ValueForm,
 ): "refusal" | "uncaught" {
   const start = writer.length
   writer.setLimit(WRITTEN_BYTES_MAX)
@@ -68,7 +71,7 @@ export function writeOutcomeForError(
     const isMeant = isActorError(error)
     const code = String(isMeant ? error.code : error instanceof Error ? error.name : "NonError")
     const data = isMeant ? error.data : null
-    writeThrownErrorOutcome(writer, code, data)
+    writeThrownErrorOutcome(writer, code, data, form)
     // A command may pass on the exception of another that it has called.
     if (rules?.marksErrors === true && (isMeant && !error.isException) === isException({ code, data }))
       markError(writer, start)
@@ -81,6 +84,7 @@ export function writeOutcomeForError(
       writeResultTooLargeRefusal(writer, "more")
       return "refusal"
     }
+    rethrowOverflow(cause, form)
     const what = cause instanceof Unsupported ? cause.message : "code, data or name cannot be read"
     writeRefusedOutcome(writer, "ResultUnsupported", `the command threw an error whose ${what}`)
     return "refusal"

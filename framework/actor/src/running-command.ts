@@ -5,6 +5,7 @@ import {
   shouldCacheOutcomeForIdempotency,
   withoutErrorMark,
   isStackOverflow,
+  type ValueForm,
 } from "@lockstep/core"
 import { NO_ACTIONS } from "./action-context.ts"
 import { needsContextArgument, readArguments } from "./argument-bytes.ts"
@@ -170,7 +171,7 @@ class RunningCommand {
     this.#context?.end()
     const result = isResultRead(this.#admitted.command.message) ? value : undefined
     if (mayRunCode(result)) {
-      const failure = runUserCode(this.#site, writeReturned, outcomes, result)
+      const failure = runUserCode(this.#site, writeReturned, outcomes, result, this.#admitted.member.form)
       if (UserCodeFailure.is(failure)) return this.#fail(failure.error)
     } else outcomes.returned(result)
     this.#settle("ended")
@@ -182,7 +183,9 @@ class RunningCommand {
     this.#context?.end()
     const hasOverflowed = isStackOverflow(error)
     const thrown = hasOverflowed ? new RangeError() : error
-    if (runUserCode(this.#site, writeThrown, outcomes, thrown) === "uncaught") {
+    const kind = runUserCode(this.#site, writeThrown, outcomes, thrown, member.form)
+    if (UserCodeFailure.is(kind)) return this.#fail(kind.error) // an overflow in the error's getters
+    if (kind === "uncaught") {
       parts.options.onUncaught({ target: `${loaded.target.type}/${member.name}`, seq: 0, error })
       const command = executedCommandOf(execution, this.#index, keyed)
       outlet.report(() => parts.options.observer?.threw?.(command, error, this.#observation))
@@ -230,8 +233,10 @@ class RunningCommand {
   }
 }
 
-const writeReturned = (outcomes: OutcomeBuffer, value: unknown): void => outcomes.returned(value)
-const writeThrown = (outcomes: OutcomeBuffer, error: unknown): "refusal" | "uncaught" => outcomes.threw(error)
+const writeReturned = (outcomes: OutcomeBuffer, value: unknown, form: ValueForm): void =>
+  outcomes.returned(value, form)
+const writeThrown = (outcomes: OutcomeBuffer, error: unknown, form: ValueForm): "refusal" | "uncaught" =>
+  outcomes.threw(error, form)
 
 /** The scope of one command. A stray error fails the command while its promise is pending. */
 class CommandScope implements AsyncScope {

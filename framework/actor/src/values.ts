@@ -1,6 +1,18 @@
-import { isStackOverflow, type ValueClass, ValueClasses } from "@lockstep/core"
+import { isDeepStrictEqual } from "node:util"
+import {
+  isStackOverflow,
+  type ValueClass,
+  ValueClasses,
+  encode,
+  type ValueForm,
+  Unsupported,
+} from "@lockstep/core"
 import { type Ambient, determinismGuard } from "./guard.ts"
 import { runningUserCode, runUserCode, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
+import { builtInMethod } from "./actor-class.ts"
+
+/** The built-in query with which a client asks whether a class reads the wire form. Earlier rules do not know it. */
+export const VALUES_METHOD = builtInMethod("lockstep/values", "query")
 
 type Fail = (problem: string, remedy: string) => never
 
@@ -70,4 +82,21 @@ function checkValueClasses(given: ReadonlyArray<ValueClass>, fail: Fail): void {
         "Declare each class once, under a name of its own",
       )
   }
+}
+
+/** Deep equality, which also sees the #private fields of declared values. */
+export function isEqualData(one: unknown, other: unknown, { values }: ValueForm): boolean {
+  if (!isDeepStrictEqual(one, other)) return false
+  if (values.byName.size === 0 || one === other) return true
+  try {
+    return encode(one, "value", values.identity).equals(encode(other, "value", values.identity))
+  } catch (cause) {
+    if (cause instanceof Unsupported) return false
+    throw cause
+  }
+}
+
+/** Call this first in a `catch` around user code. Earlier rules treat a stack overflow like any other error there. */
+export function rethrowOverflow(cause: unknown, form: ValueForm | undefined): void {
+  if (form?.kind !== "legacy" && isStackOverflow(cause)) throw cause
 }

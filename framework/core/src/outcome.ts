@@ -1,6 +1,9 @@
 import { asBuffer, ByteReader, ByteWriter, Malformed } from "./bytes.ts"
-import { type CanonicalValue, decodeFrom, encodeInto, Unsupported } from "./canonical.ts"
+import { type CanonicalValue, decodeFrom, encodeInto, Unsupported, bareFormOf } from "./canonical.ts"
 import { clientReads } from "./client-capabilities.ts"
+import { ValueTag } from "./canonical/format.ts"
+import type { ValueForm } from "./canonical/value-class.ts"
+import { wireTagsIn } from "./canonical/wire-tags.ts"
 
 /**
  * The result of executing one command. All correct replicas compute the same outcome, and clients compare the
@@ -98,11 +101,11 @@ export function withoutErrorMark(bytes: Uint8Array): Uint8Array {
  * Writes the outcome of a command that returned `value`. If the value cannot be encoded, writes nothing and
  * throws `Unsupported`.
  */
-export function writeReturnedOutcome(writer: ByteWriter, value: unknown): void {
+export function writeReturnedOutcome(writer: ByteWriter, value: unknown, form?: ValueForm): void {
   const start = writer.length
   writer.byte(Kind.Returned)
   try {
-    encodeInto(writer, value, "result")
+    encodeInto(writer, value, "result", form)
   } catch (cause) {
     writer.truncate(start)
     throw cause
@@ -113,13 +116,18 @@ export function writeReturnedOutcome(writer: ByteWriter, value: unknown): void {
  * Writes the outcome of a command that threw an error. If `data` cannot be encoded or `code` is not a string,
  * writes nothing and throws `Unsupported`.
  */
-export function writeThrownErrorOutcome(writer: ByteWriter, code: string, data: unknown): void {
+export function writeThrownErrorOutcome(
+  writer: ByteWriter,
+  code: string,
+  data: unknown,
+  form?: ValueForm,
+): void {
   if (typeof code !== "string") throw new Unsupported("code", `must be a string, but has type ${typeof code}`)
   const start = writer.length
   writer.byte(Kind.Threw)
   try {
     encodeInto(writer, code, "code")
-    encodeInto(writer, data, "data")
+    encodeInto(writer, data, "data", form)
   } catch (cause) {
     writer.truncate(start)
     throw cause
@@ -149,11 +157,15 @@ export function encodeRefusedOutcome(reason: RefusalReason, detail: string): Buf
   return writer.take()
 }
 
-/** Decodes the outcomes of a batch's commands, in order. Throws `Malformed`. */
-export function decodeOutcomes(bytes: Uint8Array, count: number): ReadonlyArray<Outcome> {
+/** Decodes the outcomes of a batch's commands, in order, each with the value classes of its call. Throws `Malformed`. */
+export function decodeOutcomes(
+  bytes: Uint8Array,
+  count: number,
+  calls?: ReadonlyArray<{ readonly form?: ValueForm } | undefined>,
+): ReadonlyArray<Outcome> {
   const reader = new ByteReader(bytes)
   const outcomes: Array<Outcome> = []
-  for (let i = 0; i < count; i++) outcomes.push(readOutcome(reader))
+  for (let i = 0; i < count; i++) outcomes.push(readOutcome(reader, calls?.[i]?.form))
   reader.end()
   return outcomes
 }
@@ -224,7 +236,7 @@ export function markOutcomeRolledBack(writer: ByteWriter, start: number): void {
  * Converts the outcome that was last written to `writer`, at offset `start`, into a format that `client` can
  * read.
  *
- * The function removes the mark of `markError` unless the client reads it. It changes nothing else for a
+ * The function removes the wire form and the mark of `markError` unless the client reads them. It changes nothing else for a
  * client that supports outcome format 2. An older client reads only format 1. For such a
  * client, the function removes the marker that says a failed command was rolled back, and replaces a
  * `Forbidden` refusal with `InvalidArgument`.
@@ -234,6 +246,10 @@ export function downgradeOutcomeForOldClient(
   start: number,
   client: string | undefined,
 ): void {
+  const isReturned = writer.at(start) === Kind.Returned
+  if (isReturned && writer.at(start + 1) < ValueTag.Array) return
+  if (!clientReads(client ?? "", "Values")) makeOutcomeBare(writer, start)
+  if (isReturned) return
   const kindAt = writer.at(start) === Kind.Undone ? start + 1 : start
   if (writer.at(kindAt) === Kind.Marked && !clientReads(client ?? "", "MarkedErrors"))
     writer.view()[kindAt] = Kind.Threw
@@ -241,6 +257,32 @@ export function downgradeOutcomeForOldClient(
   if (writer.at(start) === Kind.Undone) writer.raw(cut(writer, start).subarray(1))
   else if (writer.at(start) === Kind.Refused && REFUSALS[writer.at(start + 1)] === "Forbidden")
     writer.view()[start + 1] = REFUSALS.indexOf("InvalidArgument")
+}
+
+/** Converts the last outcome in `writer`, which begins at `start`, to the bare form. */
+export function makeOutcomeBare(writer: ByteWriter, start: number): void {
+  const outcome = writer.view().subarray(start)
+  const bare = bareOutcomeOf(outcome)
+  if (bare === outcome) return
+  writer.truncate(start)
+  writer.raw(bare)
+}
+
+/** Returns an outcome with its result or data in the bare form. Throws Malformed. */
+export function bareOutcomeOf(outcome: Uint8Array): Uint8Array {
+  if (!hasWireTags(outcome)) return outcome
+  const start = treesStartOf(outcome)
+  return Buffer.concat([outcome.subarray(0, start), bareFormOf(outcome.subarray(start))])
+}
+
+/** Whether only a reader of the wire form can decode an outcome. */
+export function hasWireTags(outcome: Uint8Array): boolean {
+  return wireTagsIn(new ByteReader(outcome, treesStartOf(outcome))) !== "none"
+}
+
+function treesStartOf(outcome: Uint8Array): number {
+  const kindAt = outcome[0] === Kind.Undone ? 1 : 0
+  return outcome[kindAt] === Kind.Refused ? outcome.length : kindAt + 1
 }
 
 function cut(writer: ByteWriter, start: number): Buffer {
@@ -251,20 +293,24 @@ function cut(writer: ByteWriter, start: number): Buffer {
 
 const Kind = { Returned: 0, Threw: 1, Refused: 2, Undone: 3, Marked: 4 } as const
 
-function readOutcome(reader: ByteReader): Outcome {
+function readOutcome(reader: ByteReader, form?: ValueForm): Outcome {
   const kind = reader.byte()
-  if (kind === Kind.Returned) return { _tag: "Returned", value: decodeFrom(reader) }
-  if (kind === Kind.Undone) return { ...readFailure(reader.byte(), reader), isUndone: true }
-  return readFailure(kind, reader)
+  if (kind === Kind.Returned) return { _tag: "Returned", value: decodeFrom(reader, form) }
+  if (kind === Kind.Undone) return { ...readFailure(reader.byte(), reader, form), isUndone: true }
+  return readFailure(kind, reader, form)
 }
 
-function readFailure(kind: number, reader: ByteReader): Exclude<Outcome, { readonly _tag: "Returned" }> {
+function readFailure(
+  kind: number,
+  reader: ByteReader,
+  form?: ValueForm,
+): Exclude<Outcome, { readonly _tag: "Returned" }> {
   switch (kind) {
     case Kind.Threw:
     case Kind.Marked: {
       const code = decodeFrom(reader)
       if (typeof code !== "string") throw new Malformed("the error code in an outcome is not a string")
-      const threw = { _tag: "Threw", code, data: decodeFrom(reader) } as const
+      const threw = { _tag: "Threw", code, data: decodeFrom(reader, form) } as const
       return kind === Kind.Marked ? { ...threw, isException: !isException(threw) } : threw
     }
     case Kind.Refused: {

@@ -18,6 +18,17 @@ export function isStackOverflow(error: unknown): boolean {
   return false
 }
 
+/**
+ * Overflows the stack if it is nearly full. Call this before reporting a failure of foreign code to user code. A schema
+ * library catches an overflow, and returns an issue or a promise in its place.
+ */
+export function requireFreeStack(): void {
+  Reflect.apply(Function.prototype, undefined, { length: FREE_STACK_WORDS })
+}
+
+/** An eighth of Node's stack. The engine needs 40 kB to compile a function. */
+const FREE_STACK_WORDS = 16 * 1024
+
 function ownValueOf(error: object, name: string): unknown {
   return Object.getOwnPropertyDescriptor(error, name)?.value
 }

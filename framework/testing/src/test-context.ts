@@ -14,8 +14,12 @@ import {
   type Provider,
   type SendAction,
   withOwnMembers,
+  type ActorClass,
+  defineActor,
+  type MessageSender,
+  type SendOptions,
 } from "@lockstep/actor"
-import { decode, GroupName } from "@lockstep/core"
+import { decode, GroupName, type ValueForm, type ValueClasses, valueClassesOfProcess } from "@lockstep/core"
 import { runAsCommand } from "./checkers/as-command.ts"
 
 /** Options for {@link createTestContext}. */
@@ -112,13 +116,18 @@ const TEST_MEMBERS = Object.keys({
 const GROUP = GroupName("test")
 
 /** The context does not know the method that uses it, so it permits everything that a command may do. */
-const ANY_COMMAND = { definition: { messaging: true }, member: { kind: "command" } } as CommandScope // only these fields are read
+function anyCommandOf(values: ValueClasses): CommandScope {
+  return { definition: { messaging: true, values }, member: { kind: "command" } } as CommandScope // only these fields are read
+}
 
 class RecordingContext<Event> extends CommandContext implements TestContext<Event> {
   readonly logs: Array<ActorLogLine> = []
   readonly #options: TestContextOptions
   readonly #injector: Injector
   readonly #recorded: Array<Action> = []
+  readonly #values = valueClassesOfProcess()
+  /** The forms of the classes that messages were sent to, by name. */
+  readonly #receivers = new Map<string, ValueForm>()
   #nowMs: number
 
   constructor(options: TestContextOptions) {
@@ -133,7 +142,7 @@ class RecordingContext<Event> extends CommandContext implements TestContext<Even
     this.begin(
       { log: id, seq: 0, index: 0, nowMs: 0, caller, session: 0, number: 0, routes },
       { key },
-      ANY_COMMAND,
+      anyCommandOf(this.#values),
     )
   }
 
@@ -155,6 +164,16 @@ class RecordingContext<Event> extends CommandContext implements TestContext<Even
 
   override get log(): ActorLogger {
     return createLogger((line) => void this.logs.push(line))
+  }
+
+  override send<Instance extends object>(
+    actorClass: ActorClass<Instance>,
+    key: string,
+    options?: SendOptions,
+  ): MessageSender<Instance> {
+    const { type, values } = defineActor(actorClass)
+    this.#receivers.set(type, values.wire)
+    return super.send(actorClass, key, options)
   }
 
   override inject<Value>(token: InjectionToken<Value>): Value {
@@ -179,11 +198,14 @@ class RecordingContext<Event> extends CommandContext implements TestContext<Even
   }
 
   get sent(): ReadonlyArray<SentMessage> {
-    return this.#actions.flatMap((action) => (action._tag === "Send" ? sentMessageOf(action) : []))
+    return this.#actions.flatMap((action) =>
+      action._tag === "Send" ? sentMessageOf(action, this.#receivers.get(action.type)) : [],
+    )
   }
 
   get events(): ReadonlyArray<Event> {
-    return this.#actions.flatMap((action) => (action._tag === "Emit" ? [decode(action.event) as Event] : [])) // emit() took an Event
+    const emitted = this.#actions.filter((action) => action._tag === "Emit")
+    return emitted.map(({ event }) => decode(event, this.#values.wire) as Event) // emit() took an Event
   }
 
   get cancelled(): ReadonlyArray<string> {
@@ -200,12 +222,15 @@ class RecordingContext<Event> extends CommandContext implements TestContext<Even
   }
 }
 
-function sentMessageOf({ type, key, member, args, timer }: SendAction): SentMessage {
+function sentMessageOf(
+  { type, key, member, args, timer }: SendAction,
+  form: ValueForm | undefined,
+): SentMessage {
   return {
     type,
     key,
     method: member,
-    args: decode(args) as ReadonlyArray<unknown>, // send() encoded an array
+    args: decode(args, form) as ReadonlyArray<unknown>, // send() encoded an array
     ...(timer && { dueMs: timer.dueMs }),
     ...(timer && timer.everyMs > 0 && { everyMs: timer.everyMs }),
     ...(timer && timer.name !== "" && { name: timer.name }),

@@ -1,5 +1,7 @@
+import type { ValueForm } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import { requestOptionsOf } from "../http-request.ts"
+import { rethrowOverflow } from "../values.ts"
 import {
   runCustomSchemaCheck,
   type SchemaCheckSkippedCallback,
@@ -13,8 +15,12 @@ import { isZod, zodOnlyChecks, zodValidator } from "./zod.ts"
  * transforms. The Standard Schema interface does not expose them, so this function has separate code for Zod,
  * Effect and Valibot.
  */
-export function validatorOf(schema: StandardSchemaV1, onSkip: SchemaCheckSkippedCallback): ArgumentValidator {
-  if (isZod(schema)) return zodValidator(schema, onSkip)
+export function validatorOf(
+  schema: StandardSchemaV1,
+  onSkip: SchemaCheckSkippedCallback,
+  form: ValueForm,
+): ArgumentValidator {
+  if (isZod(schema)) return zodValidator(schema, onSkip, form)
   const standard = schema["~standard"]
   const checking = (
     check: typeof standard.validate,
@@ -29,7 +35,7 @@ export function validatorOf(schema: StandardSchemaV1, onSkip: SchemaCheckSkipped
     const encoded = [...nodesOf(schema.ast)].filter((node) => Array.isArray(node["encoding"]))
     if (encoded.length === 0) return whole
     const isClassesOnly = encoded.every((node) => node["_tag"] === "Declaration")
-    return checking((value) => make(schema, value), isClassesOnly ? [] : ["a transformation"])
+    return checking((value) => make(schema, value, form), isClassesOnly ? [] : ["a transformation"])
   }
   if (standard.vendor === "valibot")
     return [...nodesOf(schema)].some(isCallerOnly)
@@ -65,10 +71,11 @@ function isEffect(schema: StandardSchemaV1): schema is StandardSchemaV1 & Effect
   return schema["~standard"].vendor === "effect" && "ast" in schema && "make" in schema
 }
 
-function make(schema: EffectSchema, value: unknown): ValidationResult {
+function make(schema: EffectSchema, value: unknown, form: ValueForm): ValidationResult {
   try {
     return { value: schema.make(value) }
   } catch (cause) {
+    rethrowOverflow(cause, form)
     return {
       issues: [{ message: cause instanceof Error ? cause.message : "the value does not match the schema" }],
     }

@@ -1,6 +1,5 @@
 // oxlint-disable no-underscore-dangle -- `_zod` is the name that Zod chose
-import { isDeepStrictEqual } from "node:util"
-import { NESTING_DEPTH_MAX } from "@lockstep/core"
+import { NESTING_DEPTH_MAX, type ValueForm, NO_VALUES } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import {
   runCustomSchemaCheck,
@@ -8,6 +7,7 @@ import {
   type ValidationResult,
   type ArgumentValidator,
 } from "./validator.ts"
+import { isEqualData } from "../values.ts"
 
 /** The internals of a Zod 4 schema, as `zod/v4/core` describes them for library authors. */
 interface Zod extends StandardSchemaV1 {
@@ -47,8 +47,12 @@ export function isZod(value: unknown): value is Zod {
 }
 
 /** Creates a validator from a copy of the schema without its transforms and asynchronous checks. */
-export function zodValidator(schema: Zod, onSkip: SchemaCheckSkippedCallback): ArgumentValidator {
-  const outputs = new OutputSchemas(onSkip)
+export function zodValidator(
+  schema: Zod,
+  onSkip: SchemaCheckSkippedCallback,
+  form: ValueForm,
+): ArgumentValidator {
+  const outputs = new OutputSchemas(onSkip, form)
   const { validate } = outputs.of(schema, [])["~standard"]
   return {
     validate: (value) => validate(value) as ValidationResult, // the copy is synchronous
@@ -88,10 +92,12 @@ class OutputSchemas {
    * refers to itself gets the placeholder.
    */
   readonly #open = new Map<Zod, Zod>()
+  readonly #form: ValueForm
   #count = 0
 
-  constructor(onSkip: SchemaCheckSkippedCallback) {
+  constructor(onSkip: SchemaCheckSkippedCallback, form = NO_VALUES.wire) {
     this.#onSkip = onSkip
+    this.#form = form
   }
 
   of(schema: Zod, path: Path): Zod {
@@ -120,7 +126,7 @@ class OutputSchemas {
     if (bag.Class === Buffer)
       return this.#skip(
         schema,
-        "a check that the argument is a Buffer (replicas receive a Buffer as a plain Uint8Array)",
+        "a check that the argument is a Buffer (earlier clients send a Buffer as a plain Uint8Array)",
         path,
       )
     if (isAsync(def["fn"])) return this.#skip(schema, "an asynchronous check", path)
@@ -129,7 +135,7 @@ class OutputSchemas {
     if (CHOOSING.has(type) && this.gaps.length > gapsBefore) return this.#skip(schema, `the ${type}`, path)
     const kept = checks.slice(overwrite + 1).flatMap((check) => this.#check(check, path))
     const derived = copy(schema, { ...parts, checks: kept })
-    return type === "default" ? acceptingDefault(derived) : derived
+    return type === "default" ? acceptingDefault(derived, this.#form) : derived
   }
 
   /**
@@ -197,11 +203,11 @@ class OutputSchemas {
  * Makes the schema accept its own default. Zod does not validate defaults, so `z.string().min(1).default("")`
  * can output `""`.
  */
-function acceptingDefault(schema: Zod): Zod {
+function acceptingDefault(schema: Zod, form: ValueForm): Zod {
   return withRun(schema, (payload, context) => {
     const { value } = payload
     const result = schema._zod.run(payload, context)
-    const isDefault = result.issues.length > 0 && isDeepStrictEqual(value, schema._zod.def["defaultValue"])
+    const isDefault = result.issues.length > 0 && isEqualData(value, schema._zod.def["defaultValue"], form)
     return isDefault ? { value, issues: [] } : result
   })
 }

@@ -1,3 +1,4 @@
+import { OpaqueValue, decode, encode, Unsupported, type ValueForm } from "@lockstep/core"
 import { isDeepStrictEqual } from "node:util"
 
 // New code may fill a default into a run's argument after the run has passed that argument to a call. The history
@@ -9,9 +10,22 @@ export type FilledDefaults = ReadonlyMap<string, unknown>
 /** Beyond this number of fields, the number of their combinations is too large to try. */
 const COMBINED_FIELDS_MAX = 6
 
-export function filledDefaultsOf(stored: unknown, adapted: unknown): FilledDefaults {
+export function filledDefaultsOf(stored: unknown, adapted: unknown, form: ValueForm): FilledDefaults {
   const fields = addedFieldsOf(stored, adapted)
-  return fields.length === 0 ? NONE : new Map(fields)
+  if (fields.length === 0) return NONE
+  return new Map(
+    form.kind === "legacy" ? fields : fields.map(([name, value]) => [name, asPassed(value, form)]),
+  )
+}
+
+/** Returns a default as it appears in the decoded arguments of a step. */
+function asPassed(value: unknown, { values }: ValueForm): unknown {
+  try {
+    return decode(encode(value, "value", values.identity))
+  } catch (cause) {
+    if (cause instanceof Unsupported) return value
+    throw cause
+  }
 }
 
 /** Shared by the many runs whose schemas have not changed. */
@@ -45,6 +59,6 @@ export function withoutDefaults(value: unknown, defaults: FilledDefaults): unkno
 }
 
 function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
-  const isOpaque = [Date, Uint8Array, Map, Set].some((type) => value instanceof type)
+  const isOpaque = [Date, Uint8Array, Map, Set, OpaqueValue].some((type) => value instanceof type)
   return typeof value === "object" && value !== null && !isOpaque
 }

@@ -6,13 +6,13 @@ import {
   InvalidArgument,
   Unsupported,
   encodeRefusedOutcome,
+  type ValueForm,
 } from "@lockstep/core"
 import type { ActorMethod } from "../actor-class.ts"
-import { encodeArguments } from "../arguments.ts"
+import { encodeArgumentsAtReplica } from "../arguments.ts"
 import type { WorkflowRules } from "../execution-rules.ts"
 import { withIdempotencyKey } from "../idempotency.ts"
 import { MESSAGE_BYTES_MAX } from "../messaging.ts"
-import { ignoreRejection } from "../promise.ts"
 import { plainDataOf } from "../rehydrate.ts"
 import { combinationsOf, type FilledDefaults, withoutDefaults } from "./filled-defaults.ts"
 
@@ -24,7 +24,7 @@ type Arguments = ReadonlyArray<unknown>
 export interface StepArguments {
   /** The encoded output of the method's schemas, with the idempotency key if there is one. The callee gets this. */
   readonly args: Uint8Array
-  /** The encoded array of the arguments as the workflow passed them, without trailing `undefined`. */
+  /** The identity form of the arguments as the workflow passed them, without trailing `undefined`. */
   readonly passed: Uint8Array
   readonly idempotencyKey: string | undefined
   /** Set if the method does not accept the arguments. The step then ends with this outcome, and sends nothing. */
@@ -39,7 +39,7 @@ export function stepArgumentsOf(
   rules: WorkflowRules,
 ): StepArguments {
   const idempotencyKey = member.kind === "query" ? undefined : key
-  const passed = encodePassed(given)
+  const passed = encodePassed(given, member.form)
   try {
     const args = encodeCall(member, given, idempotencyKey)
     // A schema may drop the parts that are not data.
@@ -89,9 +89,14 @@ function earlierOutputsOf(passed: Arguments, sent: Arguments, member: ActorMetho
   return outputs
 }
 
-function encodePassed(given: Arguments): Uint8Array | undefined {
+function encodePassed(given: Arguments, form: ValueForm): Uint8Array | undefined {
   const args = given.slice(0, given.findLastIndex((value) => value !== undefined) + 1)
-  return unlessUnsupported(() => encode(args)) ?? unlessUnsupported(() => encode(args.map(plainDataOf)))
+  const identity = form.kind === "legacy" ? form : form.values.identity
+  const encodeAll = (all: Arguments): Uint8Array => encode(all, "value", identity)
+  return (
+    unlessUnsupported(() => encodeAll(args)) ??
+    unlessUnsupported(() => encodeAll(args.map((one) => plainDataOf(one, form))))
+  )
 }
 
 function unlessUnsupported(run: () => Uint8Array): Uint8Array | undefined {
@@ -104,11 +109,7 @@ function unlessUnsupported(run: () => Uint8Array): Uint8Array | undefined {
 }
 
 function encodeCall(member: ActorMethod, given: Arguments, key: string | undefined): Buffer {
-  const encoded = encodeArguments(member, given)
-  if (encoded instanceof Promise) {
-    ignoreRejection(encoded)
-    throw new InvalidArgument(member.target, "the arguments of a step cannot have an asynchronous schema")
-  }
+  const encoded = encodeArgumentsAtReplica(member, given, "step")
   const bytes = bytesOf(key === undefined ? encoded : withIdempotencyKey(member, encoded, key))
   if (bytes.length <= MESSAGE_BYTES_MAX) return Buffer.from(bytes) // the encoder reuses its buffer
   throw new InvalidArgument(

@@ -10,6 +10,7 @@ import {
   writeThrownErrorOutcome,
   type RefusalReason,
   isException,
+  type ValueForm,
 } from "@lockstep/core"
 import { CURRENT_WORKFLOW_RULES, type WorkflowRules } from "../execution-rules.ts"
 import { MESSAGE_BYTES_MAX } from "../messaging.ts"
@@ -22,10 +23,14 @@ import { type StepKind } from "./run-handle.ts"
 export type Settled = { readonly value: unknown } | { readonly error: unknown }
 
 /** Encodes a result or an error as an outcome. One that is too large, or not data, becomes a failure that says so. */
-export function encodeSettled(settled: Settled, rules: WorkflowRules = CURRENT_WORKFLOW_RULES): Uint8Array {
+export function encodeSettled(
+  settled: Settled,
+  rules: WorkflowRules = CURRENT_WORKFLOW_RULES,
+  form?: ValueForm,
+): Uint8Array {
   const writer = new ByteWriter(256)
-  if ("error" in settled) writeOutcomeForError(writer, settled.error, rules)
-  else writeOutcomeForReturnValue(writer, settled.value)
+  if ("error" in settled) writeOutcomeForError(writer, settled.error, rules, form)
+  else writeOutcomeForReturnValue(writer, settled.value, form)
   const bytes = limitOutcome(writer.take())
   const [outcome] = isSuccessOutcome(bytes) ? [] : decodeOutcomes(bytes, 1)
   if (outcome?._tag !== "Refused" || outcome.reason !== "ResultUnsupported") return bytes
@@ -65,8 +70,9 @@ export function unexecutedOutcome(code: string, detail: string): Uint8Array {
 export function decodeSettled(
   bytes: Uint8Array,
   step?: StepKind,
+  form?: ValueForm,
 ): { readonly value: unknown } | { readonly error: ActorError } {
-  const outcome = decodeOutcomes(bytes, 1)[0] as Outcome // exactly one was decoded
+  const outcome = decodeOutcomes(bytes, 1, form && [{ form }])[0] as Outcome // exactly one was decoded
   if (outcome._tag === "Returned") return { value: outcome.value }
   const [code, data] =
     outcome._tag === "Threw" ? [outcome.code, outcome.data] : [outcome.reason, outcome.detail]

@@ -1,4 +1,12 @@
-import { ActorError, decode, invariant, isStackOverflow } from "@lockstep/core"
+import {
+  ActorError,
+  decode,
+  invariant,
+  isStackOverflow,
+  bareOutcomeOf,
+  type ValueForm,
+  LEGACY_FORM,
+} from "@lockstep/core"
 import type { ActorDefinition, ActorMethod, WorkflowMethod } from "../actor-class.ts"
 import { Admission } from "../admission.ts"
 import { decodeResult } from "../arguments.ts"
@@ -115,6 +123,7 @@ export class WorkflowExecution implements ContextHost {
   readonly #maySuspend: boolean
   readonly #definition: ActorDefinition
   readonly #args: ReadonlyArray<unknown>
+  readonly #form: ValueForm
   readonly #target: string
   readonly #id: string
   readonly #site: UserCodeSite
@@ -160,6 +169,7 @@ export class WorkflowExecution implements ContextHost {
     this.#entryRules = entryRules
     this.#maySuspend = workflow.onFailure === "suspend" && entryRules.rescuesRuns
     this.#definition = definition
+    this.#form = member.form
     this.#target = member.target
     this.#id = run.id
     this.rules = run.rules
@@ -182,11 +192,11 @@ export class WorkflowExecution implements ContextHost {
       },
       (problem) => this.#refuse(problem),
     )
-    const args = decode(run.args) as Array<unknown> // the start encoded an array
+    const args = decode(run.args, definition.values.wire) as Array<unknown> // the start encoded an array
     this.#args = args
     if (entryRules.adaptsArguments) {
       this.argumentsProblem = ADMISSION.validate({ definition, member, rules: CURRENT_RULES }, args)?.detail
-      this.#filledDefaults = filledDefaultsOf(decode(run.args), args)
+      this.#filledDefaults = filledDefaultsOf(decode(run.args), args, member.form)
     }
     const needsInstance = run.rules.callsPrivateMethods && hasPrivateMethods(definition.actorClass)
     const instance = needsInstance ? copyOfActor(definition, undefined) : undefined
@@ -571,8 +581,8 @@ export class WorkflowExecution implements ContextHost {
 
   /** Encoding runs the traps of a proxy, which are the workflow's code too. */
   #encode(settled: Settled, site = this.#site): Uint8Array {
-    const encoded = this.#guarded(site, () => encodeSettled(settled, this.rules))
-    return "value" in encoded ? encoded.value : encodeSettled(encoded, this.rules)
+    const encoded = this.#guarded(site, () => encodeSettled(settled, this.rules, this.#form))
+    return "value" in encoded ? encoded.value : encodeSettled(encoded, this.rules, LEGACY_FORM)
   }
 
   /** Throws for a mistake in the workflow's code. In its body, the mistake also ends the run. */
@@ -591,7 +601,8 @@ export class WorkflowExecution implements ContextHost {
   }
 
   #resultOf({ spec }: RecordedStep, outcome: Uint8Array): Settled {
-    const result = decodeSettled(outcome, spec.kind)
+    const form = "member" in spec ? spec.member.form : this.#form
+    const result = decodeSettled(form.kind === "legacy" ? bareOutcomeOf(outcome) : outcome, spec.kind, form)
     if ("error" in result || !("member" in spec)) return result
     const { member } = spec
     const returns = member.workflow === undefined ? member.returns : member.workflow.returns

@@ -1,6 +1,6 @@
-import { ByteReader, type Digest, digest, Malformed, ownBytes } from "@lockstep/core"
+import { ByteReader, type Digest, digest, Malformed, ownBytes, unlessMalformed } from "@lockstep/core"
 import { type Codec, decode, encode, hexDigest, list, struct, varint } from "@lockstep/core/codec"
-import { type Message, messageCodec } from "./message.ts"
+import { type Message, messageCodec, needsWireForm } from "./message.ts"
 
 /** A place in a channel: just after the batch with this number. */
 export interface ChannelPosition {
@@ -70,8 +70,13 @@ export function batchNumberOf(bytes: Uint8Array): number {
 }
 
 /** Decodes a batch's messages. Throws Malformed. */
-export function messagesOf({ bytes }: MessageBatch): ReadonlyArray<Message> {
+export function messagesOf({ bytes }: Pick<MessageBatch, "bytes">): ReadonlyArray<Message> {
   return decode(batchCodec, bytes).messages
+}
+
+/** Returns the messages of an encoded batch that only a reader of the wire form can decode. */
+export function wireMessagesOf(bytes: Uint8Array): ReadonlyArray<Message> {
+  return unlessMalformed(() => messagesOf({ bytes }))?.filter(needsWireForm) ?? []
 }
 
 /** Whether a batch is the next one after the cursor, in the same history. */

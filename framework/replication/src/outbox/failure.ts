@@ -1,4 +1,4 @@
-import { type CanonicalValue, decodeOutcomes, isSuccessOutcome } from "@lockstep/core"
+import { type CanonicalValue, decodeOutcomes, isSuccessOutcome, bareOutcomeOf } from "@lockstep/core"
 import type { DeliveryResult } from "./outbox-ports.ts"
 
 // Replicas store these texts in dead letters. Change them only with `SEMANTICS_VERSION`.
@@ -8,7 +8,7 @@ const TEXT_LENGTH_MAX = 1000
 /** Returns why a message becomes a dead letter, given its handler's encoded outcome. Undefined on success. */
 export function failureOf(encoded: Uint8Array): DeliveryResult["failure"] {
   if (isSuccessOutcome(encoded)) return undefined
-  const [outcome] = decodeOutcomes(encoded, 1)
+  const [outcome] = decodeOutcomes(bareOutcomeOf(encoded), 1)
   if (outcome === undefined || outcome._tag === "Returned") return undefined
   if (outcome._tag === "Refused") return { code: outcome.reason, detail: shorten(outcome.detail) }
   return { code: shorten(outcome.code), detail: shorten(describe(outcome.data)) }

@@ -1,8 +1,15 @@
 import { unexecutedOutcome } from "@lockstep/actor"
-import { type GroupName, Malformed, partitionOf, type ReplicaId, invariant } from "@lockstep/core"
+import {
+  type GroupName,
+  Malformed,
+  partitionOf,
+  type ReplicaId,
+  invariant,
+  bareOutcomeOf,
+} from "@lockstep/core"
 import type { PartitionAddress } from "./address.ts"
 import { type MessageBatch, messagesOf } from "./batch.ts"
-import { type Message, replyOf, type StepAddress, isLooping } from "./message.ts"
+import { type Message, replyOf, type StepAddress, isLooping, bareMessageOf } from "./message.ts"
 import { type Delivery, senderStepOf, withOwnArguments } from "./inbox.ts"
 import { identify, stableIdOf } from "./stable-id.ts"
 import type { Failure } from "./outbox-ports.ts"
@@ -23,8 +30,10 @@ export class MessageRouter {
   }
 
   /** Puts a message into the inbox or into a channel. Returns the number of its delivery, or 0 if it has none. */
-  route(group: GroupName, message: Message, timer = 0): number {
+  route(group: GroupName, sent: Message, timer = 0): number {
     const { routes, outbound, held, options, address } = this.#state
+    // Under earlier rules, a class with `values` may send to one without.
+    const message = group !== address.group || this.readsWireForm(sent) ? sent : bareMessageOf(sent)
     const link = routes.linkTo(group)
     const to = link && { group, partition: partitionOf(message, link) }
     if (to !== undefined && !this.#isLocal(to)) {
@@ -51,7 +60,17 @@ export class MessageRouter {
     from: Pick<Message, "type" | "key" | "member" | "trace">,
     outcome: Uint8Array,
   ): void {
-    this.route(to.group, replyOf(to, from, outcome))
+    const isExact = to.group === this.#state.address.group || this.#declaresValues(from.type)
+    this.route(to.group, replyOf(to, from, isExact ? outcome : bareOutcomeOf(outcome)))
+  }
+
+  /** Whether a class of this group reads the wire form, under the rules of the current or next step. */
+  readsWireForm({ type }: Pick<Message, "type">): boolean {
+    return this.#state.rules.keepsValues || this.#declaresValues(type)
+  }
+
+  #declaresValues(type: string): boolean {
+    return this.#state.definitions.get(type)?.values.isDeclared === true
   }
 
   /** Makes a dead letter of a compensation that has failed, or of a message without room. A retry sends the message to `group`. */

@@ -1,5 +1,16 @@
 import { limitOutcome, type ReceivedMessage } from "@lockstep/actor"
-import { type GroupName, Malformed, withErrorMark, withoutErrorMark } from "@lockstep/core"
+import {
+  type GroupName,
+  Malformed,
+  withErrorMark,
+  withoutErrorMark,
+  bareFormOf,
+  bareOutcomeOf,
+  ByteReader,
+  hasWireTags,
+  wireTagsIn,
+  unlessMalformed,
+} from "@lockstep/core"
 import type { Codec } from "@lockstep/core/codec"
 
 /** A call from one actor to another. */
@@ -59,6 +70,17 @@ export function replyOf(
 /** The mark of an error travels in `missed`, which a group of an earlier version ignores in a reply. */
 export function markedOutcomeOf({ args, missed }: Message): Uint8Array {
   return missed === 1 ? withErrorMark(args) : args
+}
+
+/** Whether only a reader of the wire form can decode a message. */
+export function needsWireForm({ kind, args }: Message): boolean {
+  return kind === "reply" ? hasWireTags(args) : wireTagsIn(new ByteReader(args)) !== "none"
+}
+
+export function bareMessageOf(message: Message): Message {
+  const { kind, args } = message
+  const bare = unlessMalformed(() => (kind === "reply" ? bareOutcomeOf(args) : bareFormOf(args))) ?? args
+  return bare === args ? message : { ...message, args: bare }
 }
 
 /** Whether a message is so far down its chain that it may be part of a loop. */

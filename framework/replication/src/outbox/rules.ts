@@ -23,10 +23,13 @@ export interface OutboxRules {
   readonly detailsEffectErrors: boolean
   /** Whether every replica reads the entries of `isNewInRules4`, such as bundles. */
   readonly readsRules4Entries: boolean
+  /** Whether every class reads the wire form. If not, only those with the option `values` do. */
+  readonly keepsValues: boolean
 }
 
 export function outboxRulesOf(semantics: number): OutboxRules {
-  return semantics <= 3 ? RULES_3 : CURRENT_RULES
+  if (semantics <= 3) return RULES_3
+  return semantics === 4 ? RULES_4 : CURRENT_RULES
 }
 
 const RULES_3: OutboxRules = {
@@ -40,9 +43,10 @@ const RULES_3: OutboxRules = {
   hasProbes: false,
   detailsEffectErrors: false,
   readsRules4Entries: false,
+  keepsValues: false,
 }
 
-const CURRENT_RULES: OutboxRules = {
+const RULES_4: OutboxRules = {
   backlogDrains: true,
   timersCatchUp: true,
   tracesCauses: true,
@@ -53,4 +57,7 @@ const CURRENT_RULES: OutboxRules = {
   hasProbes: true,
   detailsEffectErrors: true,
   readsRules4Entries: true,
+  keepsValues: false,
 }
+
+const CURRENT_RULES: OutboxRules = { ...RULES_4, keepsValues: true }

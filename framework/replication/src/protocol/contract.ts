@@ -21,8 +21,11 @@ export interface ClassLocation {
   readonly group: string
 }
 
-/** `"keys"`: the replica lists the keys of a class. `"reads"`: a state machine serves reads outside the log. */
-export type ReplicaFeature = "keys" | "reads"
+/**
+ * `"keys"`: the replica lists the keys of a class. `"reads"`: a state machine serves reads outside the log.
+ * `"values"`: the replica can read the wire form of values.
+ */
+export type ReplicaFeature = "keys" | "reads" | "values"
 
 export interface ClassContract {
   readonly name: string
@@ -63,7 +66,7 @@ export function contractOf(
   return {
     format: 1,
     classes: classes.toSorted((a, b) => (a.name < b.name ? -1 : 1)),
-    features: ["keys", "reads"],
+    features: ["keys", "reads", "values"],
   }
 }
 

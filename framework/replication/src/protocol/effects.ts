@@ -1,3 +1,4 @@
+import type { ValueForm } from "@lockstep/core"
 import type { EffectAttempt } from "@lockstep/actor"
 
 // Inputs and outputs for the outside effects of workflows.
@@ -23,6 +24,8 @@ export type EffectOutput =
       readonly attempt: number
       readonly name: string
       readonly effect: (attempt: EffectAttempt) => unknown
+      /** The form of the outcome. Default: the identity form, without value classes. */
+      readonly form?: ValueForm
       readonly timeoutMs: number
       /** The run's id, its workflow and actor, and its traceparent, which may be empty. */
       readonly origin: Readonly<Record<"run" | "type" | "member" | "key" | "trace", string>>

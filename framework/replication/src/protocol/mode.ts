@@ -13,6 +13,7 @@ import type {
   Roster,
   SessionLimits,
   ByteSlice,
+  ValueForm,
 } from "@lockstep/core"
 import type { Checkpoint, CheckpointInput, CheckpointOutput, CheckpointReader } from "./checkpoint.ts"
 import type { Decision, Dissent, LateVote } from "./decision.ts"
@@ -456,6 +457,8 @@ export interface SubmittedCall {
   readonly member: string
   readonly key: string
   readonly args: ByteSlice // the canonically encoded argument array
+  /** Decodes the outcome. Default: every value becomes an `OpaqueValue`. */
+  readonly form?: ValueForm
   /** Trace context: the parent of the replicas' spans. Undefined if the call is not traced. */
   readonly trace: string | undefined
   /** Read consistency of a query. Default: linearizable. Undefined for a command. */

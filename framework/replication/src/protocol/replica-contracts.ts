@@ -131,15 +131,16 @@ export class ReplicaContracts {
     return count >= needed ? item : undefined
   }
 
-  /** Returns the voters whose contracts show that their version of Lockstep lacks a feature, and the absent voters. */
+  /** Returns the voters whose contracts show that their version of Lockstep has or lacks a feature, and the absent voters. */
   supportOf(
     feature: ReplicaFeature,
     voters: ReadonlyArray<ReplicaId>,
-  ): Readonly<Record<"voters" | "lacking" | "absent", ReadonlyArray<ReplicaId>>> {
+  ): Readonly<Record<"voters" | "having" | "lacking" | "absent", ReadonlyArray<ReplicaId>>> {
     const lacks = (voter: ReplicaId): boolean =>
       this.#contractsOf([voter]).some(({ features }) => features?.includes(feature) !== true)
     return {
       voters,
+      having: voters.filter((voter) => this.#stated.has(voter) && !lacks(voter)),
       lacking: voters.filter(lacks),
       absent: voters.filter((voter) => this.#absent.has(voter)),
     }

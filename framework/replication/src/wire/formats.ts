@@ -49,6 +49,8 @@ export const WireFormatByte = {
   MessagingEntry: 0x01,
   MessagingChange: 0x02,
   ChannelPacket: 0x63,
+  /** Precedes a `ChannelPacket` whose messages need the wire form of values. */
+  ChannelPacketWithValues: 0x64,
   EventPoll: 0x65,
   EventReply: 0x66,
 

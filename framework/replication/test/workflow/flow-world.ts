@@ -8,7 +8,7 @@ import {
   type RunStatus,
   type RunStep,
 } from "@lockstep/actor"
-import { ActorError, digest, ReplicaId } from "@lockstep/core"
+import { ActorError, digest, ReplicaId, type ValueForm } from "@lockstep/core"
 import { encodeMessagingEntry, type RunAction } from "@lockstep/replication"
 import { expect, onTestFinished } from "vitest"
 import type { EffectReport } from "../../src/outbox/open-effect.ts"
@@ -181,7 +181,7 @@ export class FlowWorld extends World {
     }
     const { name, attempt } = output
     const end = (effect = output.effect): void => {
-      const ending = outcomeOf(() => effect({ id, attempt } as EffectAttempt))
+      const ending = outcomeOf(() => effect({ id, attempt } as EffectAttempt), output.form)
       if (node.protocol === protocol) node.step({ _tag: "EffectEnded", id, ...ending })
       this.run()
     }
@@ -198,11 +198,15 @@ export function outage(): never {
   throw new RangeError("the service is down")
 }
 
-function outcomeOf(effect: () => unknown): Omit<EffectInput, "_tag" | "id"> {
+function outcomeOf(effect: () => unknown, form?: ValueForm): Omit<EffectInput, "_tag" | "id"> {
   try {
-    return { isFinal: true, outcome: encodeSettled({ value: effect() }) }
+    return { isFinal: true, outcome: encodeSettled({ value: effect() }, undefined, form) }
   } catch (error) {
     const isFinal = error instanceof ActorError
-    return { isFinal, outcome: encodeSettled({ error }), exception: isFinal ? undefined : (error as Error) }
+    return {
+      isFinal,
+      outcome: encodeSettled({ error }, undefined, form),
+      exception: isFinal ? undefined : (error as Error),
+    }
   }
 }

@@ -10,7 +10,7 @@ import {
   type WorkflowContext,
   type WorkflowOptions,
 } from "@lockstep/actor"
-import { ActorError } from "@lockstep/core"
+import { ActorError, type ValueClass } from "@lockstep/core"
 import { Far, mode } from "../messaging/agent.ts"
 
 /** The code of one workflow, which each test states in place. */
@@ -22,6 +22,7 @@ export interface FlowOptions extends Pick<WorkflowOptions, "version" | "onFailur
   readonly onError?: "keep" | "rollback"
   /** Makes the command `note` throw a TypeError after its change. */
   readonly hasBrokenNote?: boolean
+  readonly values?: ReadonlyArray<ValueClass>
   readonly expiresAfter?: Duration
 }
 

@@ -145,6 +145,7 @@ it("keeps the bytes of a run under rules 4, which records its rules and the star
       yield* context.run("mail", outage)
     },
   })
+  world.useRules(4)
   expect(eventsOf(world.row(world.start()).history)).toMatchObject([
     { _tag: "Begin" },
     { _tag: "End", step: 0 },

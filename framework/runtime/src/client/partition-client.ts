@@ -5,6 +5,10 @@ import {
   type MessageSigner,
   type Partition,
   type ReplicaId,
+  clientClosedError,
+  encode,
+  sliceOf,
+  type Outcome,
 } from "@lockstep/core"
 import {
   type AppendResult,
@@ -46,7 +50,8 @@ import { registeredTracer } from "../telemetry/traces/in-commands.ts"
 import { hasSeenNonOpenTelemetrySpan, callerTraceContext } from "../telemetry/traces/foreign-span.ts"
 import { isRetroactiveTraceReply } from "../telemetry/traces/unsampled/notice.ts"
 import { type CallRequest, describeCallee, type EventLoopTurn, PendingCall } from "./pending-call.ts"
-import type { ActorCallTarget } from "@lockstep/actor"
+import { type ActorCallTarget, VALUES_METHOD } from "@lockstep/actor"
+import { WireFormGate } from "./wire-form-gate.ts"
 
 /** Interval between protocol ticks while calls are pending. */
 const TICK_MS = 20
@@ -89,6 +94,7 @@ export class PartitionClient {
   /** Records metrics for this client's calls. Undefined if metrics are disabled. */
   readonly #metrics: ClientMetrics | undefined
   readonly #restores: RestoreDetector
+  readonly #gate: WireFormGate
   readonly #stops: Array<() => void>
   /** Calls made in the current event loop turn, not yet submitted. */
   #queuedCalls: Array<PendingCall> = []
@@ -143,6 +149,7 @@ export class PartitionClient {
     this.#resubmit = partitionClient.resubmit
     this.#dissents = new DissentNotifier(this.#connection, this.#options, this.#signer)
     this.#protocol = partitionClient.mode.client<PendingCall>(partitionClient.options)
+    this.#gate = this.#createGate()
     this.#stops = [
       () => this.#metrics?.close(),
       () => this.#appender?.close(),
@@ -170,7 +177,8 @@ export class PartitionClient {
   }
 
   get counts(): ClientCounts {
-    return this.#protocol.counts
+    const [{ counts }, { heldCount }] = [this.#protocol, this.#gate]
+    return { ...counts, waiting: counts.waiting + heldCount, unsent: counts.unsent + heldCount }
   }
 
   /** This partition's part of the session token, with which another client can continue the session. */
@@ -252,6 +260,7 @@ export class PartitionClient {
    * requests.
    */
   checkMode(): void {
+    this.#gate.review()
     const kind = this.#contracts.agreedMode(this.#mode)?.kind
     this.#otherKind = kind === this.#mode.kind ? undefined : kind
     if (this.#otherKind !== undefined) this.#step({ _tag: "Close", nowMs: performance.now() })
@@ -269,7 +278,37 @@ export class PartitionClient {
     const gathered = this.#queuedCalls
     this.#queuedCalls = []
     this.#calls.begin(gathered, this.#turn)
-    this.#step({ _tag: "Submit", calls: gathered, nowMs: this.#turn.startMs })
+    const { startMs } = this.#turn
+    if (this.#isClosed || this.#otherKind !== undefined)
+      this.#step({ _tag: "Submit", calls: gathered, nowMs: startMs })
+    else this.#gate.pass(gathered, startMs)
+  }
+
+  #createGate(): WireFormGate {
+    return new WireFormGate({
+      ...this.#options,
+      mode: this.#mode,
+      contracts: this.#contracts,
+      probe: (call, startMs) => this.#probe(call, startMs),
+      submit: (calls, nowMs) => this.#step({ _tag: "Submit", calls, nowMs }),
+      flush: () => this.#step({ _tag: "Flush", nowMs: performance.now() }),
+      fail: (call, error) => this.#fail({ _tag: "Fail", call, error }),
+    })
+  }
+
+  /** A probe is neither traced nor measured. */
+  async #probe({ callee, reads, r }: PendingCall, nowMs: number): Promise<Outcome | LockstepError> {
+    if (this.#isClosed) return clientClosedError()
+    const { promise, resolve } = Promise.withResolvers<unknown>()
+    const request = [{ ...callee, member: VALUES_METHOD }, sliceOf(encode([])), reads, r] as const
+    const made = { parent: ROOT_CONTEXT, turn: undefined, place: 0 }
+    this.#step({
+      _tag: "Submit",
+      calls: [new PendingCall(request, { resolve, reject: resolve }, made)],
+      nowMs,
+    })
+    this.#step({ _tag: "Flush", nowMs: performance.now() })
+    return (await promise) as Outcome | LockstepError // from `#settle` or `#fail`
   }
 
   /** Resumes a call whose outcome is unknown, under its original command number. */
@@ -311,6 +350,10 @@ export class PartitionClient {
     for (let index = 0; index < outcomes.length; index++) {
       const [waiting, outcome] = [settled.calls[index], outcomes[index]]
       if (waiting === undefined || outcome === undefined) continue
+      if (waiting.callee.member === VALUES_METHOD) {
+        waiting.resolve(outcome)
+        continue
+      }
       if (outcome._tag === "Refused" && outcome.reason === "Moved") {
         waiting.resolve(this.#resubmit(waiting.request, outcome.detail))
         continue
@@ -324,6 +367,7 @@ export class PartitionClient {
 
   #fail(failed: ClientOutput<PendingCall> & { readonly _tag: "Fail" }): void {
     const { call: waiting, error } = failed
+    if (waiting.callee.member === VALUES_METHOD) return waiting.reject(error)
     if (!this.#isClosed) this.#restores.check()
     this.#dissents.failed(error, failed.calls?.indexOf(waiting) ?? 0)
     this.#noQuorums.failed(error, this.#calls.failed(failed, this.#nowMs))
@@ -338,6 +382,7 @@ export class PartitionClient {
   }
 
   #step(input: ClientInput<PendingCall>): void {
+    if (input._tag === "Close") this.#gate.close()
     if (input._tag !== "Appended") this.#nowMs = input.nowMs
     for (const output of this.#protocol.step(input)) this.#carryOut(output)
     this.#calls.flush()

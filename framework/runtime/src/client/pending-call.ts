@@ -11,6 +11,7 @@ import {
   type ByteSlice,
   isDefect,
   isException,
+  type ValueForm,
 } from "@lockstep/core"
 import type { Reads, SubmittedCall } from "@lockstep/replication"
 import type { Context } from "@opentelemetry/api"
@@ -46,7 +47,8 @@ export interface EventLoopTurn {
  */
 export class PendingCall implements SubmittedCall {
   readonly callee: ActorCallTarget
-  readonly args: ByteSlice
+  /** Converted before the call is sent, if its partition cannot read the wire form. */
+  args: ByteSlice
   readonly reads: Reads | undefined
   readonly r: number | undefined
   readonly resolve: (value: unknown) => void
@@ -97,6 +99,10 @@ export class PendingCall implements SubmittedCall {
 
   get key(): string {
     return this.callee.key
+  }
+
+  get form(): ValueForm {
+    return this.callee.definition.values.wire
   }
 
   get isLong(): boolean {

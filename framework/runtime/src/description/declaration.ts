@@ -156,6 +156,7 @@ function memberOf(type: string, method: ActorDeclaration["methods"][number]): Ac
     hints: [],
     args: transforms && schemasOf(parameters, transforms),
     returns: undefined,
+    form: NO_VALUES.wire,
     allow: undefined,
     lastParameter: "argument",
     implementation: () => undefined,

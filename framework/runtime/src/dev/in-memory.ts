@@ -125,7 +125,7 @@ export function createInMemoryClient(
           if (thrown !== undefined && error instanceof Error) error.cause = thrown
           reject(error)
         }
-        const decoded = decodeOutcomes(outcome, 1)[0] as Outcome // exactly one was decoded
+        const decoded = decodeOutcomes(outcome, 1, [{ form: callee.definition.values.wire }])[0] as Outcome // exactly one was decoded
         const made = { parent: ROOT_CONTEXT, turn: undefined, place: 0 }
         new PendingCall([callee, given, undefined], { resolve, reject: refuse }, made).settle(decoded)
       })

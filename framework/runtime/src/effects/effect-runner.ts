@@ -164,10 +164,13 @@ class RunningAttempt implements EffectScope {
   #settle(settled: Settled): void {
     if (this.#hasEnded) return
     if (!("error" in settled))
-      return this.#end({ kind: "returned" }, { isFinal: true, outcome: encodeResult(settled) })
+      return this.#end({ kind: "returned" }, { isFinal: true, outcome: encodeResult(settled, this.#request) })
     const { error } = settled
     if (isActorError(error))
-      return this.#end({ kind: "threw", error }, { isFinal: true, outcome: encodeResult(settled) })
+      return this.#end(
+        { kind: "threw", error },
+        { isFinal: true, outcome: encodeResult(settled, this.#request) },
+      )
     this.#retry(this.#controller.signal.aborted ? "aborted" : "failed", error)
   }
 
@@ -206,9 +209,9 @@ export function summarizeError(error: unknown): { readonly name: string; readonl
 }
 
 /** The effect has happened, so a getter that throws in its result must not cause another attempt. */
-function encodeResult(settled: Settled): Uint8Array {
+function encodeResult(settled: Settled, { form }: EffectRequest): Uint8Array {
   try {
-    return encodeSettled(settled)
+    return encodeSettled(settled, undefined, form)
   } catch (cause) {
     const problem = `the result cannot be read (${summarizeError(cause).name}). Return plain data`
     return failureOutcome("ResultUnsupported", problem)

@@ -78,7 +78,16 @@ export function subscribe<Instance extends object>(
   }
   const ending = AbortSignal.any(signal === undefined ? [closed] : [closed, signal])
   const isVoted = mode.traits.decides === "votes"
-  return new Subscription({ type, key, after, quorum, isVoted, withSource, signal: ending })
+  return new Subscription({
+    type,
+    key,
+    after,
+    quorum,
+    isVoted,
+    withSource,
+    form: definition.values.wire,
+    signal: ending,
+  })
 }
 
 /** Throws TypeError if the class has no events. */

@@ -1,5 +1,5 @@
 import { eventHeadersOf } from "@lockstep/actor"
-import { decode, Overloaded, type ReplicaId } from "@lockstep/core"
+import { decode, Overloaded, type ReplicaId, type ValueForm } from "@lockstep/core"
 import {
   EventSubscriber,
   type EventSubscriberOptions,
@@ -51,6 +51,7 @@ export interface SubscriptionRequest {
   readonly type: string
   readonly key: string | undefined
   readonly after: string | undefined
+  readonly form: ValueForm
   readonly signal: AbortSignal | undefined
   /** The number of voters that must send the same. */
   readonly quorum: number
@@ -123,7 +124,7 @@ export class Subscription<Event> implements EventSubscription<Event> {
       const next = this.#running?.subscriber.take() ?? (await this.#wait())
       if (next === undefined) continue
       const { key, cursor, trace } = next
-      const event = decode(next.event) as Event // the compiler has checked the calls of `emit`
+      const event = decode(next.event, this.#request.form) as Event // the compiler has checked the calls of `emit`
       yield { key, event, cursor, ...eventHeadersOf(trace) }
     }
     if (this.#ended.error !== undefined) throw this.#ended.error

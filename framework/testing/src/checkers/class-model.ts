@@ -5,9 +5,10 @@ import {
   defineActor,
   encodedStateOf,
 } from "@lockstep/actor"
-import { ActorError, decode, encode, encodeState, Unsupported } from "@lockstep/core"
+import { ActorError, encode, encodeState, Unsupported } from "@lockstep/core"
 import { callMethodWithRollback } from "./atomically.ts"
 import type { SequentialModel } from "./linearizability.ts"
+import { bareCopyOf, wireCopyOf } from "./value-copies.ts"
 
 /**
  * Builds a sequential model from a replicated class, for {@link checkLinearizability}. The class is its own
@@ -40,8 +41,9 @@ import type { SequentialModel } from "./linearizability.ts"
  */
 export function classModel(actorClass: ActorClass | ActorDefinition): SequentialModel<string> {
   const definition = typeof actorClass === "function" ? defineActor(actorClass) : actorClass
-  const { wire, identity } = definition.values
-  const copyOf = (value: unknown): unknown => decode(encode(value, "value", wire), wire)
+  const { wire } = definition.values
+  const copyOf = (value: unknown): unknown => wireCopyOf(value, definition.values)
+  const bytesOf = (output: unknown): Buffer => encode(bareCopyOf(output, definition.values))
   return {
     initial: () => encodeState(new definition.actorClass(), wire).toString("latin1"),
     step(state, input, output) {
@@ -51,11 +53,7 @@ export function classModel(actorClass: ActorClass | ActorDefinition): Sequential
       const actor = actorFromState(definition, Buffer.from(state, "latin1"))
       const argsCopy = copyOf(args) as Array<unknown> // a deep copy: the actor may retain it
       const actual = outputOf(() => copyOf(callMethodWithRollback(definition, member, actor, argsCopy)))
-      if (
-        output !== undefined &&
-        !encode(actual, "output", identity).equals(encode(output, "output", identity))
-      )
-        return undefined
+      if (output !== undefined && !bytesOf(actual).equals(bytesOf(output))) return undefined
       const after = encodedStateOf(actor, wire)
       return after instanceof Unsupported ? state : after.toString("latin1") // replicas undo such a command
     },

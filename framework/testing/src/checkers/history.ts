@@ -1,4 +1,4 @@
-import { inheritsFromDate } from "@lockstep/core"
+import { inheritsFromDate, OpaqueValue } from "@lockstep/core"
 
 /**
  * One call as its client observed it. A history is a list of operations in any order, and is the
@@ -193,6 +193,7 @@ function containerToJson(value: object, depth: number): Json {
   if (value instanceof Set) return { $set: items(value) }
   if (inheritsFromDate(value)) return { $date: Number.isNaN(value.getTime()) ? null : value.toISOString() }
   if (value instanceof Uint8Array) return { $bytes: Buffer.from(value).toString("base64") }
+  if (value instanceof OpaqueValue) return { $value: items([value.name, value.data]) }
   const prototype: unknown = Object.getPrototypeOf(value)
   if (prototype !== Object.prototype && prototype !== null)
     throw new TypeError(
@@ -232,6 +233,9 @@ function fromTaggedJson(tag: string, content: unknown, depth: number): unknown {
     case "$bigint":
       if (typeof content !== "string" || !/^(0|-?[1-9]\d*)$/.test(content)) throw malformed
       return BigInt(content)
+    case "$value":
+      if (!Array.isArray(content) || content.length !== 2 || typeof content[0] !== "string") throw malformed
+      return new OpaqueValue(content[0], fromJson(content[1], depth))
     case "$date":
       return dateOf(content, malformed)
     case "$bytes":

@@ -10,12 +10,14 @@ import {
   type ByteSlice,
   sliceOf,
   ActorError,
+  type ValueForm,
 } from "@lockstep/core"
 import type { Reads } from "@lockstep/replication"
 import type { SimulatedClientCommand, SimulatedCommandResult, SimulatedClient } from "./client.ts"
 import type { Random } from "../scheduler/random.ts"
 import type { EventSchedule } from "../scheduler/schedule.ts"
 import type { CallOutput, Workload, WorkloadCall } from "../workloads/workload.ts"
+import { bareCopyOf } from "../checkers/value-copies.ts"
 
 /** One simulated call and its outcome as the caller observed it. */
 export interface CallRecord {
@@ -143,7 +145,7 @@ export class SimulatedCaller {
       id,
       type: this.#definition.type,
       ...call,
-      args: bytesOfCall(call),
+      args: bytesOfCall(call, this.#definition.values.wire),
       reads,
       isLong: this.#options.isLong === true,
     }
@@ -220,9 +222,9 @@ export class SimulatedCaller {
       record.tookEffect = "yes"
       record.output =
         settlement.outcome._tag === "Returned"
-          ? { returned: settlement.outcome.value }
+          ? { returned: bareCopyOf(settlement.outcome.value) }
           : settlement.outcome._tag === "Threw"
-            ? { threw: settlement.outcome.code, data: settlement.outcome.data }
+            ? { threw: settlement.outcome.code, data: bareCopyOf(settlement.outcome.data) }
             : { threw: `refused: ${settlement.outcome.reason}: ${settlement.outcome.detail}` }
       const refuses = this.#options.workload.refusals?.[record.call.member]
       if (refuses !== undefined && settlement.outcome._tag === "Refused")
@@ -234,8 +236,10 @@ export class SimulatedCaller {
   }
 }
 
-function bytesOfCall({ args, idempotencyKey: key }: WorkloadCall): ByteSlice {
-  return key === undefined ? encodeIntoSharedBuffer(args) : sliceOf(encode({ args, key }))
+function bytesOfCall({ args, idempotencyKey: key }: WorkloadCall, form: ValueForm): ByteSlice {
+  return key === undefined
+    ? encodeIntoSharedBuffer(args, "arguments", form)
+    : sliceOf(encode({ args, key }, "call", form))
 }
 
 /**

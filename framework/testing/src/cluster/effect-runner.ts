@@ -78,9 +78,12 @@ export class SimulatedEffectRunner {
         { id: request.id, attempt: request.attempt, signal, inject },
         random,
       )
-      return { isFinal: true, outcome: encodeSettled({ value }) }
+      return { isFinal: true, outcome: encodeSettled({ value }, undefined, request.form) }
     } catch (error) {
-      return { isFinal: error instanceof ActorError, outcome: encodeSettled({ error }) }
+      return {
+        isFinal: error instanceof ActorError,
+        outcome: encodeSettled({ error }, undefined, request.form),
+      }
     }
   }
 }

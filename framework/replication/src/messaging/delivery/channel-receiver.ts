@@ -9,6 +9,7 @@ import {
   PACKET_BYTES_MAX,
   readBatch,
   WINDOW_BYTES_MAX,
+  wireMessagesOf,
 } from "../../outbox/batch.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import {
@@ -121,7 +122,7 @@ export class ChannelReceiver implements ChannelEnd {
     let [size, isFull] = [0, false]
     for (let next = this.#agreedAfter(last, port); next !== undefined; next = this.#agreedAfter(last, port)) {
       isFull = size + next.bytes.length > PACKET_BYTES_MAX
-      if (isFull) break
+      if (isFull || !this.#isReadable(next, port)) break
       batches.push(next.bytes)
       size += next.bytes.length
       last = next
@@ -131,6 +132,13 @@ export class ChannelReceiver implements ChannelEnd {
     this.#bytesSincePublished += size
     port.propose({ _tag: "Inbound", from: this.peer, batches })
     return isFull
+  }
+
+  /** The sender may have switched to the wire form first. Its messages then wait in the channel. */
+  #isReadable({ bytes }: MessageBatch, { hasLegacyReaders = false }: ChannelPort): boolean {
+    const { rules, router } = this.#outbox
+    if (rules.keepsValues && !hasLegacyReaders) return true
+    return wireMessagesOf(bytes).every((message) => !hasLegacyReaders && router.readsWireForm(message))
   }
 
   /** Whether to wait a little, because the other voters' entries will probably suffice. */

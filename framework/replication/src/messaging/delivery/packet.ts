@@ -1,7 +1,7 @@
 import { unlessMalformed } from "@lockstep/core"
 import { bytes, type CodecValue, decode, encode, list, union, varint } from "@lockstep/core/codec"
 import { WireFormatByte } from "../../wire/formats.ts"
-import { positionCodec } from "../../outbox/batch.ts"
+import { positionCodec, wireMessagesOf } from "../../outbox/batch.ts"
 
 const packetCodec = union(WireFormatByte.ChannelPacket, {
   /** A sending voter's copies of encoded batches. Without batches, it only asks for the cursor. */
@@ -13,11 +13,15 @@ const packetCodec = union(WireFormatByte.ChannelPacket, {
 /** A core NATS message between the two ends of a channel. `epoch` tells the other end to look for a new roster. */
 export type ChannelPacket = CodecValue<typeof packetCodec>
 
+/** Lockstep 0.2.0 would accept messages in the wire form, and then refuse them. It drops a prefixed packet instead. */
 export function encodeChannelPacket(packet: ChannelPacket): Buffer {
-  return encode(packetCodec, packet)
+  const encoded = encode(packetCodec, packet)
+  const isNew = packet._tag === "Copies" && packet.batches.some((batch) => wireMessagesOf(batch).length > 0)
+  return isNew ? Buffer.concat([Buffer.of(WireFormatByte.ChannelPacketWithValues), encoded]) : encoded
 }
 
 /** Returns undefined if the bytes are malformed. */
 export function decodeChannelPacket(encoded: Uint8Array): ChannelPacket | undefined {
-  return unlessMalformed(() => decode(packetCodec, encoded))
+  const body = encoded[0] === WireFormatByte.ChannelPacketWithValues ? encoded.subarray(1) : encoded
+  return unlessMalformed(() => decode(packetCodec, body))
 }

@@ -1,3 +1,4 @@
+import type { ValueForm } from "@lockstep/core"
 import type { RecordedStep } from "@lockstep/actor"
 import type { Run } from "../../outbox/runs.ts"
 import { continueReplay, type LiveRun, replayRun, type WorkflowCode } from "./replay.ts"
@@ -7,6 +8,8 @@ export interface EffectFunction {
   readonly spec: RecordedStep["spec"] & { readonly kind: "effect" }
   /** The effect's id. It fits other systems' idempotency keys, and does not contain the actor's key. */
   readonly id: string
+  /** The form in which the run reads the outcome. */
+  readonly form: ValueForm
   /** Notes that the function has returned its result, and so no longer uses the run's variables. */
   finish(): void
   /** Call this once, when the attempt has ended. */
@@ -68,7 +71,14 @@ export class EffectFunctions {
       if (--replay.users === 0) this.#heldSteps -= replay.stepCount
       if (replay !== this.#latest) this.#idle.offer(replay)
     }
-    return { spec, id: `${run.token}-${label ?? step}`, release, finish: () => void replay.unfinished-- }
+    const { form } = replay.live.member
+    return {
+      spec,
+      form,
+      id: `${run.token}-${label ?? step}`,
+      release,
+      finish: () => void replay.unfinished--,
+    }
   }
 
   /** Takes no further functions from the latest replay, so that it can go on. */

@@ -225,7 +225,7 @@ export class EffectScheduler {
     }
     invariant(own.function !== undefined, "an attempt has its function from its claim to its end")
     const { type, key, token, member, trace } = this.#rowOf(own)
-    const { id } = own.function
+    const { id, form } = own.function
     own.state = "running"
     this.#claiming.delete(own)
     this.#running.set(id, own)
@@ -238,7 +238,16 @@ export class EffectScheduler {
       key,
       trace: runTraceOf({ trace, token }, effect.step),
     }
-    poll.emit({ _tag: "RunEffect", id, attempt, name, effect: run, timeoutMs: policy.timeoutMs, origin })
+    poll.emit({
+      _tag: "RunEffect",
+      id,
+      attempt,
+      name,
+      effect: run,
+      form,
+      timeoutMs: policy.timeoutMs,
+      origin,
+    })
   }
 
   #confirmLater(own: OwnEffect, nowMs: number): void {

@@ -70,7 +70,9 @@ export function replayRun(
   onStep?: StepListener,
 ): LiveRun | string {
   const events = eventsOf(run.history)
-  const rules = events.length === 0 ? entryRules : rulesOfHistory(events)
+  const hasValues = code.definitions.get(run.type)?.values.isDeclared === true
+  const rulesOfNewRun = hasValues ? workflowRulesOf(SEMANTICS_VERSION) : entryRules
+  const rules = events.length === 0 ? rulesOfNewRun : rulesOfHistory(events)
   let result: LiveRun | string = ""
   determinismGuard.withoutConsole(() =>
     determinismGuard.silently(() => {

@@ -13,7 +13,7 @@ import {
   unexecutedOutcome,
   type WorkflowRules,
 } from "@lockstep/actor"
-import { digest, type GroupName, invariant, type ReplicaId } from "@lockstep/core"
+import { digest, type GroupName, invariant, type ReplicaId, bareFormOf } from "@lockstep/core"
 import { failureOf } from "../../outbox/failure.ts"
 import type { Message } from "../../outbox/message.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
@@ -465,8 +465,10 @@ export class RunUpdate {
     number,
   }: RecordedStep): { readonly group: GroupName | undefined; readonly message: Message } | undefined {
     if (!("member" in spec)) return undefined
-    const { definition, member, key, args } = spec
-    const group = this.#around.outbox.routes.groupOf(definition)
+    const { definition, member, key } = spec
+    const { routes } = this.#around.outbox
+    const group = routes.groupOf(definition)
+    const args = group === routes.own || definition.values.isDeclared ? spec.args : bareFormOf(spec.args)
     const trace = this.#around.outbox.rules.tracesCauses ? runTraceOf(this.#run, number) : this.#run.trace
     return {
       group,

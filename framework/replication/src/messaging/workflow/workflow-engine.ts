@@ -41,6 +41,12 @@ import {
   unlessMalformed,
   invariant,
   withoutErrorMark,
+  LEGACY_FORM,
+  NO_VALUES,
+  clientReads,
+  hasWireTags,
+  makeOutcomeBare,
+  type ValueForm,
 } from "@lockstep/core"
 import { isSameStep, markedOutcomeOf, type StepAddress } from "../../outbox/message.ts"
 import { failureOf } from "../../outbox/failure.ts"
@@ -169,7 +175,7 @@ export class WorkflowEngine implements WorkflowHooks {
     const rules = workflowRulesOf(this.#entry.semantics)
     const outcome = isProbe ? REPLY_LOST : rules.marksErrors ? markedOutcomeOf(message) : message.args
     const input = { _tag: "End", step, atMs: this.#entry.nowMs, outcome } as const
-    if (isOutcome(outcome, rules))
+    if (this.#isOutcomeFor(this.#outbox.runs.get(token), outcome))
       this.#update(token, (update) => update.reply(step, outcome, message), input)
     return true
   }
@@ -192,12 +198,11 @@ export class WorkflowEngine implements WorkflowHooks {
 
   /** Applies a voter's statements about the effects that it runs. */
   applyReports(voter: ReplicaId, reports: ReadonlyArray<EffectReport>): void {
-    const rules = workflowRulesOf(this.#entry.semantics)
     for (const report of reports) {
       const { token, step, kind, outcome } = report
       const run = this.#outbox.runs.get(token)
       const effect = run?.effects.find((one) => one.step === step)
-      if (effect?.runners.includes(voter) !== true || (kind !== "claim" && !isOutcome(outcome, rules)))
+      if (effect?.runners.includes(voter) !== true || (kind !== "claim" && !this.#isOutcomeFor(run, outcome)))
         continue
       const input =
         kind === "final" ? ({ _tag: "End", step, atMs: this.#entry.nowMs, outcome } as const) : undefined
@@ -249,8 +254,19 @@ export class WorkflowEngine implements WorkflowHooks {
     }
     if (isCancel) this.#cancel(token)
     else if (run.state === "suspended") this.#update(token, () => undefined)
-    writeStatus(writer, runStatusOf(this.#outbox.runs.get(token) ?? run, group))
+    const [current, start] = [this.#outbox.runs.get(token) ?? run, writer.length]
+    // Unless the result needs more, the status keeps the form on which replicas of all versions vote.
+    const isExact = !isOpen(current) && hasWireTags(Buffer.from(current.detail, "latin1"))
+    writeStatus(writer, runStatusOf(current, group), isExact ? NO_VALUES.wire : LEGACY_FORM)
+    if (!clientReads(client, "Values")) makeOutcomeBare(writer, start)
     return true
+  }
+
+  /** A faulty voter or a crash-model peer may send any bytes. */
+  #isOutcomeFor(run: Run | undefined, bytes: Uint8Array): boolean {
+    if (!workflowRulesOf(this.#entry.semantics).marksErrors && withoutErrorMark(bytes) !== bytes) return false
+    const form = run && this.#outbox.router.readsWireForm(run) ? NO_VALUES.wire : LEGACY_FORM
+    return unlessMalformed(() => decodeSettled(bytes, undefined, form) && limitOutcome(bytes)) === bytes
   }
 
   /** Once the code has lost a workflow, its runs keep the `allow` list with which they began. */
@@ -519,9 +535,9 @@ function keepsResult(run: Run | undefined, step: number): boolean {
 }
 
 /** A result that is nested up to the encoder's limit exceeds that limit inside a status. */
-function writeStatus(writer: ByteWriter, status: RunStatus): void {
+function writeStatus(writer: ByteWriter, status: RunStatus, form: ValueForm): void {
   try {
-    writeReturnedOutcome(writer, status)
+    writeReturnedOutcome(writer, status, form)
   } catch (cause) {
     if (!(cause instanceof Unsupported)) throw cause
     const data = "the run has ended, but its result is nested too deeply to be sent"
@@ -529,13 +545,7 @@ function writeStatus(writer: ByteWriter, status: RunStatus): void {
   }
 }
 
-/** A faulty voter or a crash-model peer may send any bytes. */
-function isOutcome(bytes: Uint8Array, { marksErrors }: WorkflowRules): boolean {
-  if (!marksErrors && withoutErrorMark(bytes) !== bytes) return false
-  return unlessMalformed(() => decodeSettled(bytes) && limitOutcome(bytes)) === bytes
-}
-
 function tokenIn(args: ByteReader): string {
-  const sent = unlessMalformed(() => decodeFrom(args))
+  const sent = unlessMalformed(() => decodeFrom(args, LEGACY_FORM))
   return Array.isArray(sent) && typeof sent[0] === "string" ? sent[0] : ""
 }

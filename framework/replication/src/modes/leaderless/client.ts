@@ -307,7 +307,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
         if (bytes === undefined) return
         this.#answers.add(message.replica)
         this.#replyBytes += bytes.length
-        const outcomes = decodeOutcomes(bytes, batch.calls.length)
+        const outcomes = decodeOutcomes(bytes, batch.calls.length, batch.calls)
         return this.#session.settle(batch, { outcomes }, { isOnlyCopy: false })
       }
       case "Held":

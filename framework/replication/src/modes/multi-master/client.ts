@@ -276,7 +276,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
         if (bytes === undefined) return
         this.#answers.add(message.replica)
         this.#seen.merge(reply.seen)
-        const outcomes = decodeOutcomes(bytes, batch.calls.length)
+        const outcomes = decodeOutcomes(bytes, batch.calls.length, batch.calls)
         return this.#session.settle(batch, { outcomes }, { isOnlyCopy: false })
       }
       case "Unrecorded":

@@ -242,7 +242,7 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
   ): void {
     if (pending.kind === "opening") this.#session.handleOpened(pending, SessionId(reply.session))
     else {
-      const outcomes = decodeOutcomes(bytes, pending.calls.length)
+      const outcomes = decodeOutcomes(bytes, pending.calls.length, pending.calls)
       this.#answers.add(from)
       this.#lastSeenPosition = Math.max(this.#lastSeenPosition, reply.position)
       const answer = { outcomes, seq: reply.position }

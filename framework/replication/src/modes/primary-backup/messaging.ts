@@ -201,6 +201,7 @@ export class PrimaryMessaging {
       position: store.history.last,
       committed: store.committed,
       latencyMs: 0,
+      hasLegacyReaders: this.#state.capabilities.lacking("values").length > 0,
       emit,
       hasRoom: () => this.#proposedPosition <= store.committed,
       propose: (entry) => void proposals.push(entry),
@@ -272,7 +273,8 @@ export class PrimaryMessaging {
     })
     const { routes } = this.#outbox
     const batch = { client: HANDLER_CLIENT, session: 0, number: 0, room: BATCH_OUTCOME_BYTES_MAX }
-    const execution = { ...batch, actors, commands, routes, kind: "command" } as const
+    const legacyReaders = this.#state.capabilities.lacking("values")
+    const execution = { ...batch, actors, commands, routes, legacyReaders, kind: "command" } as const
     this.#host.execute(execution, { isAsync: running > 0 }, (executed) => {
       this.#asyncHandlers -= running
       this.#host.lease.executing -= running

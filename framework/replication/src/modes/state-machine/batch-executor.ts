@@ -9,6 +9,7 @@ import {
   type Stopwatch,
   type ResolvedMethod,
   KEYS_METHOD,
+  VALUES_METHOD,
 } from "@lockstep/actor"
 import {
   type StoredBatchResult,
@@ -199,13 +200,18 @@ export class BatchExecutor {
         writeRefusedOutcome(writer, "Postponed", "")
         continue
       }
+      const command = batch.commands[index] as BatchCommand // the index is in bounds
+      const target = targets[command.method] as ResolvedMethod | "UnknownActor" | "UnknownMethod" // the decoder checked the index
+      // A probe is not the caller's call, and costs no more than its refusal would.
+      if (typeof target === "object" && target.member === VALUES_METHOD) {
+        this.#actors.execute(writer, target, command, position)
+        continue
+      }
       if (budget !== undefined && !budget.bucket.take(nowMs)) {
         if (!isReplayed) budget.throttled++
         writeRefusedOutcome(writer, ...throttledRefusalFor(caller, budget.bucket.share))
         continue
       }
-      const command = batch.commands[index] as BatchCommand // the index is in bounds
-      const target = targets[command.method] as ResolvedMethod | "UnknownActor" | "UnknownMethod" // the decoder checked the index
       if (ownership !== undefined && this.isForeign(batch, command, target)) {
         writeRefusedOutcome(writer, ...ownership.refusalFor(caller))
         continue

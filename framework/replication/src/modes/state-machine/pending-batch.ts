@@ -12,6 +12,7 @@ import {
 import { ClientBatch, type EncodedClientBatch } from "../../client/client-batch.ts"
 import { APPEND_RETRY_MS } from "./append-pacer.ts"
 import { BatchVoteCollector } from "./batch-vote-collector.ts"
+import type { SubmittedCall } from "../../protocol/mode.ts"
 
 /** Delay before resending an entry whose append failed with an unknown result. */
 const APPEND_UNKNOWN_MS = 100
@@ -35,7 +36,7 @@ const LATE_AFTER_REQUESTS = 3
 const PARTS_GRACE_MS = 1000
 
 /** A batch that was sent to the log and is waiting for a quorum of votes. */
-export class PendingBatch<Call> extends ClientBatch<Call> {
+export class PendingBatch<Call extends SubmittedCall> extends ClientBatch<Call> {
   ballot: BatchVoteCollector
   /** Number of times the batch was sent to the log. */
   appends = 0
@@ -156,7 +157,9 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
    * only if a replica sends corrupt data under the `"crash"` fault model, in which one vote decides.
    */
   outcomesIn(bytes: Buffer): ReadonlyArray<Outcome> | undefined {
-    return this.kind === "opening" ? [] : unlessMalformed(() => decodeOutcomes(bytes, this.calls.length))
+    return this.kind === "opening"
+      ? []
+      : unlessMalformed(() => decodeOutcomes(bytes, this.calls.length, this.calls))
   }
 
   /**

@@ -11,7 +11,7 @@ import type { ReceivedVote } from "./vote-inbox.ts"
 /** Once a quorum of voters has replied without agreeing, the others get this long, plus the usual latency. */
 const LAST_REPLIES_MS = 10
 
-class PendingRead<Call> extends PendingBatch<Call> {
+class PendingRead<Call extends SubmittedCall> extends PendingBatch<Call> {
   /** The position that the client had seen when it first sent the batch. */
   atLeast = 0
   sentMs = 0

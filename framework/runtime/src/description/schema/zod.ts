@@ -1,3 +1,4 @@
+import { LEGACY_FORM } from "@lockstep/core"
 // oxlint-disable no-underscore-dangle -- `_zod` is the name that Zod chose
 import { rebuildInstanceFromPlainData } from "@lockstep/actor"
 import type { JsonSchema } from "../api.ts"
@@ -141,7 +142,8 @@ function wrapperOf(schema: ZodSchema, walk: SchemaWalk): JsonSchema | undefined 
       const [input, output] = [of(def.in), of(def.out)]
       if (!forms.isAny(input)) return input
       const hasDefault =
-        !walk.isAsynchronous && rebuildInstanceFromPlainData(schema as never, undefined) !== undefined // it is a Standard Schema
+        !walk.isAsynchronous &&
+        rebuildInstanceFromPlainData(schema as never, undefined, LEGACY_FORM) !== undefined // it is a Standard Schema
       return hasDefault ? walk.withFallback(output) : forms.coercing(output)
     }
     case "transform":

@@ -1,10 +1,11 @@
 import { type ActorDefinition, decodeActorFromRow, isDeletedRow, isTombstone } from "@lockstep/actor"
-import { ActorError, type CanonicalValue, decode, decodeOutcomes, encode, type Outcome } from "@lockstep/core"
+import { ActorError, type CanonicalValue, decodeOutcomes, encode, type Outcome } from "@lockstep/core"
 import { callMethodWithRollback } from "../../checkers/atomically.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
 import type { HistoryNode } from "./history-recorder.ts"
 import type { ReferenceExecution } from "../../world-checks/order.ts"
 import type { CallOutput, Workload, WorkloadCall } from "../../workloads/workload.ts"
+import { bareCopyOf, wireCopyOf } from "../../checkers/value-copies.ts"
 
 /** The result of re-executing a history and comparing it with the recorded outcomes. */
 export interface ReplayResult {
@@ -82,8 +83,8 @@ export function replayHistory(
     actors.set(call.key, actor)
     const member = definition.members.get(call.member)
     if (member === undefined || isNondeterministic(call, definition)) return recorded
-    const args = decode(encode(call.args)) as Array<CanonicalValue> // a copy of the list, as the actor may keep it
-    return outputOf(() => callMethodWithRollback(definition, member, actor, args))
+    const args = wireCopyOf(call.args, definition.values) as Array<CanonicalValue> // a copy of the list, as the actor may keep it
+    return outputOf(definition, () => callMethodWithRollback(definition, member, actor, args))
   }
   const note = (id: string, execution: ReferenceExecution): void =>
     void executions.set(id, [...(executions.get(id) ?? []), execution])
@@ -160,16 +161,16 @@ function isNondeterministic(call: WorkloadCall, definition: ActorDefinition): bo
 }
 
 function recordedOutputOf(outcome: Outcome): CallOutput {
-  if (outcome._tag === "Returned") return { returned: outcome.value }
-  if (outcome._tag === "Threw") return { threw: outcome.code, data: outcome.data }
+  if (outcome._tag === "Returned") return { returned: bareCopyOf(outcome.value) }
+  if (outcome._tag === "Threw") return { threw: outcome.code, data: bareCopyOf(outcome.data) }
   return { threw: `refused: ${outcome.reason}: ${outcome.detail}` }
 }
 
-function outputOf(run: () => unknown): CallOutput {
+function outputOf({ values }: ActorDefinition, run: () => unknown): CallOutput {
   try {
-    return { returned: decode(encode(run())) }
+    return { returned: bareCopyOf(run(), values) }
   } catch (error) {
-    if (error instanceof ActorError) return { threw: error.code, data: decode(encode(error.data)) }
+    if (error instanceof ActorError) return { threw: error.code, data: bareCopyOf(error.data, values) }
     return { threw: error instanceof Error ? error.name : "NonError", data: null }
   }
 }

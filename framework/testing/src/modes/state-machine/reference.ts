@@ -11,6 +11,7 @@ import {
   isDeleting,
   messageDenialReason,
   usesMessaging,
+  copyOfActor,
 } from "@lockstep/actor"
 import {
   ActorError,
@@ -48,6 +49,7 @@ import type { RunInspector } from "./run-inspector.ts"
 import type { WorkloadVersions } from "./upgrade.ts"
 import { runAsCommand } from "../../checkers/as-command.ts"
 import { type ReferenceVerdicts } from "./reference-verdicts.ts"
+import { bareCopyOf, wireCopyOf } from "../../checkers/value-copies.ts"
 
 /** A violation of a class invariant, with the log position and the actor's key. */
 interface BrokenInvariant {
@@ -170,14 +172,12 @@ export class ReferenceExecutor {
   #read({ id, seq = 0, call: { key, member, args } }: CallRecord): void {
     const [definition] = (this.#definitionsAt?.(seq).active ?? this.#definitions).values()
     if (definition === undefined) return
-    const copy = Object.assign(
-      new definition.actorClass(),
-      structuredClone(this.actorOf({ type: definition.type, key })),
+    const copy = copyOfActor(definition, this.actorOf({ type: definition.type, key })) ?? {}
+    const given = args.map((one) => wireCopyOf(one, definition.values))
+    const output = outcomeOf(definition, () =>
+      definition.members.get(member)?.implementation.apply(copy, given),
     )
-    this.reads.set(
-      id,
-      outcomeOf(() => definition.members.get(member)?.implementation.apply(copy, [...args])),
-    )
+    this.reads.set(id, bareOutputOf(definition, output))
   }
 
   /** Returns an actor, or undefined if it does not exist. */
@@ -310,7 +310,7 @@ export class ReferenceExecutor {
     const { output, actions } = this.#runOnce(target, payload, position)
     if (messaging && actions !== undefined)
       this.#messaging?.outbox.record({ type, key: target.key, trace, hops: 0 }, actions)
-    return output
+    return bareOutputOf(target.definition, output)
   }
 
   /** Runs a method, unless the call's idempotency key has a result. The keys outlive a deleted actor. */
@@ -355,13 +355,13 @@ export class ReferenceExecutor {
     const { type, onError } = definition
     const actor = this.#actor(definition, key)
     const args = (): ReadonlyArray<CanonicalValue> => {
-      const sent = decode(payload) as CallPayload // encoded by our own client or actor
+      const sent = decode(payload, member.form) as CallPayload // encoded by our own client or actor
       return "args" in sent ? sent.args : sent
     }
     const outbox = this.#messaging?.outbox
     const hasOpenRuns = outbox?.runs.hasOpen({ type, key }) === true
     context.begin({ ...position, routes: outbox?.routes, hasOpenRuns }, target, target)
-    const output = outcomeOf(() =>
+    const output = outcomeOf(definition, () =>
       runAsCommand(context, () =>
         callMethodWithRollback(
           definition,
@@ -434,10 +434,10 @@ function refusal(code: string, detail: string): DeliveryResult {
 }
 
 /** Encodes the reply to a workflow's call. */
-function encodeOutput(output: CallOutput, { onError }: ActorDefinition): Uint8Array {
-  if ("returned" in output) return encodeSettled({ value: output.returned })
+function encodeOutput(output: CallOutput, { onError, values }: ActorDefinition): Uint8Array {
+  if ("returned" in output) return encodeSettled({ value: output.returned }, undefined, values.wire)
   const writer = new ByteWriter(128)
-  writeThrownErrorOutcome(writer, output.threw, output.data ?? null)
+  writeThrownErrorOutcome(writer, output.threw, output.data ?? null, values.wire)
   if (onError !== "keep") markOutcomeRolledBack(writer, 0)
   return writer.take()
 }
@@ -451,13 +451,19 @@ function withContext(
 }
 
 /** Runs a method and returns a deep copy of its result, because the actor may mutate its objects later. */
-function outcomeOf(run: () => unknown): CallOutput {
+function outcomeOf({ values }: ActorDefinition, run: () => unknown): CallOutput {
   try {
-    return { returned: decode(encode(run())) }
+    return { returned: wireCopyOf(run(), values) }
   } catch (error) {
-    if (error instanceof ActorError) return { threw: error.code, data: decode(encode(error.data)) }
+    if (error instanceof ActorError) return { threw: error.code, data: wireCopyOf(error.data, values) }
     return { threw: error instanceof Error ? error.name : "NonError", data: null }
   }
+}
+
+function bareOutputOf({ values }: ActorDefinition, output: CallOutput): CallOutput {
+  return "returned" in output
+    ? { returned: bareCopyOf(output.returned, values) }
+    : { ...output, data: bareCopyOf(output.data, values) }
 }
 
 function tryDecode(payload: Uint8Array): Envelope | undefined {

@@ -1,0 +1,43 @@
+import { type ByteReader, Malformed } from "../bytes.ts"
+import { ValueTag } from "./format.ts"
+
+/**
+ * What an encoding has that Lockstep 0.2.0 cannot read. `"details"` are the order of keys and the class of a Buffer,
+ * without which a call still has its meaning. `"values"` are instances of value classes.
+ */
+export type WireTags = "none" | "details" | "values"
+
+/** Scans the remaining trees of `reader`, without decoding them. Malformed bytes have none. */
+export function wireTagsIn(reader: ByteReader): WireTags {
+  let found: WireTags = "none"
+  try {
+    while (reader.remaining > 0) {
+      const tag = reader.byte()
+      if (tag === ValueTag.Value) return "values"
+      if (tag === ValueTag.Ordered || tag === ValueTag.Buffer) found = "details"
+      skipOperand(reader, tag)
+    }
+    return found
+  } catch (cause) {
+    if (cause instanceof Malformed) return "none"
+    throw cause
+  }
+}
+
+/** The operand of a container is its count. Its items follow with their own tags. */
+function skipOperand(reader: ByteReader, tag: number): void {
+  switch (tag) {
+    case ValueTag.Float:
+    case ValueTag.Date:
+      return reader.skip(8)
+    case ValueTag.BigPositiveBytes:
+    case ValueTag.BigNegativeBytes:
+    case ValueTag.String:
+    case ValueTag.IllFormedString:
+    case ValueTag.Bytes:
+    case ValueTag.Buffer:
+      return reader.skip(reader.varint())
+    default:
+      if (tag > ValueTag.True) reader.varint()
+  }
+}
