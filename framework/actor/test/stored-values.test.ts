@@ -75,7 +75,7 @@ function stateMachine(actorClass: ActorClass, determinism: "guarded" | "checked"
   const replica = {
     stage: new Stage(determinism, actorClass),
     send: (member: string, args: unknown) => replica.stage.send(actorClass, "a", member, encode(args)),
-    reload() {
+    reload: () => {
       const rows = replica.stage.takeChanges(1)
       replica.stage = new Stage(determinism, actorClass)
       replica.stage.noteChanges()
@@ -162,7 +162,7 @@ describe.each(
   it("undoes each call that stores something other than data", () => {
     const { send } = start()
     send("deposit", [100])
-    for (const kind of Object.keys(NOT_DATA)) expect(send("store", [kind, 0]), kind).toMatchObject(UNDONE)
+    for (const kind of Object.keys(NOT_DATA)) expect(send("store", [kind, 0])).toMatchObject(UNDONE)
     expect(send("last", [])).toEqual(returned([100, "undefined", true]))
   })
 

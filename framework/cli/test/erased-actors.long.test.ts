@@ -53,9 +53,9 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   await add("Old", 20)
 
   await using groups = await Deployment.openAll(await Deployment.readProject(file), 60_000)
-  const [deployment, survey] = [groups[0]!, await bank.survey()]
-  const before = { ...survey, replicas: survey.replicas.map(({ salvages: _, ...earlier }) => earlier) }
-  const upgrade = { deployment, before, label: "", candidate: deployment.classes } as unknown as GroupUpgrade
+  const [deployment, survey] = [groups[0], await bank.survey()]
+  const before = { ...survey, replicas: survey.replicas.map(({ replica }) => ({ replica })) }
+  const upgrade = { deployment, before, label: "", candidate: deployment?.classes } as unknown as GroupUpgrade
   await expect(checkErasures(upgrade, undefined)).rejects.toThrow(
     /erases 1 actor.*Old "ada" \(state\.notes\[0\] is an instance of Fee/,
   )

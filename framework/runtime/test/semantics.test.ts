@@ -107,7 +107,7 @@ const ODD: Record<string, () => unknown> = {
   error: () => new RangeError("late"),
   frozen: () => Object.freeze({ b: 1, a: 2 }),
   buffer: () => Buffer.of(1),
-  shared: () => Array.from({ length: 2 }).fill({}),
+  shared: () => [{}].flatMap((one) => [one, one]),
 }
 
 it("replays a log of version 4 under its own rules, and loses no actor at the switch", async () => {
@@ -156,7 +156,7 @@ it("replays a log of version 4 under its own rules, and loses no actor at the sw
   await group.stopAll()
   await group.startAll()
   await using client = await group.connect()
-  for (const kind of Object.keys(ODD)) expect(await client.actor(Drawer, kind).count(), kind).toBe(1)
+  for (const kind of Object.keys(ODD)) expect(await client.actor(Drawer, kind).count()).toBe(1)
   await expect(client.actor(Drawer, "hole").keep("error")).rejects.toMatchObject({ code: "StateUnsupported" })
 })
 

@@ -210,7 +210,7 @@ it("decodes damaged bytes to their one value, or throws Malformed", { timeout: f
       )
       counts[again ? "accepted" : "malformed"]++
       if (again?.equals(bytes) === false)
-        expect.fail(`seed ${seed}: ${bytes.toString("hex")} is not canonical`)
+        throw new Error(`seed ${seed}: ${bytes.toString("hex")} is not canonical`)
     }
   }
   if (fuzzMs > 0) console.info(counts)

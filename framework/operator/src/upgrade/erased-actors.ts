@@ -58,7 +58,9 @@ export async function* downloadLatestSnapshot(access: SurveyedPartition): AsyncG
   const running = holders.filter((name) => !survey.silent.includes(name))
   yield* downloadSnapshot(
     access,
-    durable === undefined ? [] : running.map((replica) => ({ ...durable, replica })),
+    durable === undefined
+      ? []
+      : running.map((replica) => ({ replica, seq: durable.seq, state: durable.state })),
   )
 }
 
@@ -70,7 +72,7 @@ export function erasedActorsIn(
   return [...decodeBucket(record.bytes, record.index)].flatMap(([id, row]) => {
     const name = id.startsWith(ACTOR_ROW_PREFIX) ? parseActorRowId(id) : undefined
     const reason = name === undefined || name.type === OUTBOX_CLASS.type ? undefined : erasureReasonOf(row)
-    return name === undefined || reason === undefined ? [] : { ...name, reason }
+    return name === undefined || reason === undefined ? [] : Object.assign(name, { reason })
   })
 }
 

@@ -320,7 +320,7 @@ function hostOf({
       return replicaReportOf(this, options, {
         forbiddenChannels: forbidden,
         oldCallers: oldCallers.names,
-        salvages: hosted.salvages,
+        salvages: hosted.all.flatMap(({ salvageFile }) => salvageFile.salvages),
         // After a restore, the history counts the outbox as removed even if the group never had one.
         storesRemovedOutbox:
           history.removed.includes(OUTBOX_CLASS.type) &&

@@ -1,6 +1,4 @@
 import { invariant, type Partition } from "@lockstep/core"
-import type { Salvage } from "@lockstep/actor"
-import { SalvageFile } from "../storage/salvage-file.ts"
 import { notifyListener } from "../group/listener.ts"
 import type { HostEvent } from "../reports/host-event.ts"
 import type { LogStatus } from "../reports/replica-report.ts"
@@ -21,7 +19,6 @@ export type GroupSetup = Omit<PartitionSetup, "partition" | "disk" | "seed">
 interface HostedPartition {
   readonly replicaHost: ReplicaHost
   readonly metrics: ReplicaMetrics
-  readonly salvageFile: SalvageFile
   /** Sends an event to metrics, telemetry and the user's listener. */
   readonly onEvent: (event: HostEvent) => void
 }
@@ -46,11 +43,6 @@ export class HostedPartitions {
     )
   }
 
-  /** The first few, because each status report repeats them. */
-  get salvages(): ReadonlyArray<Salvage> {
-    return [...this.#hosted.values()].flatMap(({ salvageFile }) => salvageFile.salvages).slice(0, 20)
-  }
-
   get(partition: number): ReplicaHost | undefined {
     return this.#hosted.get(partition)?.replicaHost
   }
@@ -69,9 +61,7 @@ export class HostedPartitions {
     const place = { group: group.group, partition, replica }
     const metrics = new ReplicaMetrics(place)
     const eventSinks = [new HostEventLogger(place), new ReplayTracer(place), new FailoverTracer(place)]
-    const salvageFile = new SalvageFile(options.dataDir, place)
     const onEvent = metrics.countingListener((event) => {
-      if (event.event === "salvaged") salvageFile.add(event)
       for (const one of eventSinks) one.event(event)
       this.#onEvent?.(event)
     })
@@ -80,7 +70,7 @@ export class HostedPartitions {
     const replicaHost = new ReplicaHost({ ...setup, options: { ...options, actorBytesMax, onEvent }, times })
     this.#retired.get(partition)?.end()
     metrics.begin(replicaHost, () => this.#logOf(partition))
-    this.#hosted.set(partition, { replicaHost, metrics, onEvent, salvageFile })
+    this.#hosted.set(partition, { replicaHost, metrics, onEvent })
   }
 
   /** Stops a partition that has moved away, if it runs. */

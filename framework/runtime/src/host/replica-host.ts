@@ -19,6 +19,7 @@ import {
   type ReplicationMode,
 } from "@lockstep/replication"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
+import { SalvageFile } from "../storage/salvage-file.ts"
 import { ReplicaCompaction } from "./compaction.ts"
 import { announceShutdownToPeers, finishRequests } from "./departure.ts"
 import type { EffectRequest } from "../effects/effect-runner.ts"
@@ -57,6 +58,7 @@ import { PartitionDivider } from "./partition-divider.ts"
  */
 export class ReplicaHost {
   readonly compaction: ReplicaCompaction
+  readonly salvageFile: SalvageFile
   /** Undefined unless the replica could split the partition. */
   readonly divider: PartitionDivider | undefined
   readonly #oldCallers: OldCallers
@@ -106,7 +108,9 @@ export class ReplicaHost {
     invariant(actorClass !== undefined, "a host must have at least one actor class")
     const mode = validatedReplicationModeOf(actorClass, group)
     const replications = new ReplicationTracer(place, mode.traits)
+    this.salvageFile = new SalvageFile(options.dataDir, place)
     const onEvent = (this.#onEvent = (event) => {
+      if (event.event === "salvaged") this.salvageFile.add(event)
       if (event.event === "reign") this.#termChanges++
       replications.event(event)
       notifyListener(options.onEvent, event)
@@ -415,6 +419,7 @@ export class ReplicaHost {
       case "Persist":
         return this.#persist(output)
       case "Compacted":
+        this.salvageFile.erase() // it names keys
         return this.compaction.erase(output)
       case "Request":
         return requirePart(this.#parts.checkpoints).requestFromPeer(output.to, output.request)

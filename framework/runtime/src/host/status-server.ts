@@ -44,6 +44,8 @@ export function serveStatusRequests(
   })
 }
 
+const REPORTED_SALVAGES_MAX = 20
+
 interface ReportedFacts extends Required<Pick<ReplicaReport, "salvages">> {
   readonly forbiddenChannels: ReadonlyArray<string>
   readonly oldCallers: ReadonlyArray<string>
@@ -71,7 +73,7 @@ export function replicaReportOf(
     inheritsOptions: true,
     workflows: Object.fromEntries(actors.map(defineActor).flatMap(workflowVersionsOf)),
     splits: true,
-    salvages,
+    salvages: salvages.slice(0, REPORTED_SALVAGES_MAX),
     ...(splitObstacle && { splitObstacle }),
     ...(oldCallers.length > 0 && { oldCallers }),
     ...(forbiddenChannels.length > 0 && { forbiddenChannels }),

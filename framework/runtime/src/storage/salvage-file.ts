@@ -9,7 +9,7 @@ const FORMAT = 1
 const SALVAGES_MAX = 10
 const RETENTION_MS = 7 * 24 * 3_600_000
 
-/** The first salvages of a partition in a week. They outlast a restart, whose checkpoint often is their cause. */
+/** A partition's first salvages, for a week. They outlast a restart, whose checkpoint often is their cause. */
 export class SalvageFile {
   readonly #file: string | undefined
   #kept: { readonly sinceMs: number; readonly salvages: ReadonlyArray<Salvage> } | undefined
@@ -23,10 +23,7 @@ export class SalvageFile {
   }
 
   get salvages(): ReadonlyArray<Salvage> {
-    if (this.#kept !== undefined && Date.now() - this.#kept.sinceMs > RETENTION_MS) {
-      this.#kept = undefined
-      this.#attempt(rmSync)
-    }
+    if (this.#kept !== undefined && Date.now() - this.#kept.sinceMs > RETENTION_MS) this.erase()
     return this.#kept?.salvages ?? []
   }
 
@@ -36,6 +33,11 @@ export class SalvageFile {
       return
     this.#kept = { sinceMs: Date.now(), salvages: [...salvages, { type, key, path, reason }] }
     this.#attempt((file) => replaceFileAtomically(file, JSON.stringify({ format: FORMAT, ...this.#kept })))
+  }
+
+  erase(): void {
+    this.#kept = undefined
+    this.#attempt(rmSync)
   }
 
   #attempt(use: (file: string) => void): void {

@@ -91,7 +91,7 @@ export function describeGraph(root: object): ReadonlyArray<string> {
   const show = (value: unknown): string => {
     if (value instanceof Amount) return `${value.cents} cents ${Object.isFrozen(value)}`
     if (typeof value === "object" && value !== null) return `#${ids.get(value)}`
-    return `${typeof value}:${Object.is(value, -0) ? "-0" : JSON.stringify(`${value as string}`)}` // a primitive
+    return `${typeof value}:${Object.is(value, -0) ? "-0" : JSON.stringify(String(value))}`
   }
   return Array.from(ids.keys(), (object) => {
     const properties = Object.entries(Object.getOwnPropertyDescriptors(object)).map(
