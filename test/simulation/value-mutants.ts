@@ -11,7 +11,7 @@ export const VALUE_MUTANTS: ReadonlyArray<Mutant> = [
     find: "Object.preventExtensions(object)",
     replace: "void object",
     ...IN_WORLDS,
-    seed: 0,
+    seed: 1,
   },
   {
     name: "salvaged-instance-stays",
@@ -20,7 +20,7 @@ export const VALUE_MUTANTS: ReadonlyArray<Mutant> = [
     find: "this.isExact = false\n    if (this.loss",
     replace: "if (this.loss",
     ...IN_WORLDS,
-    seed: 0,
+    seed: 5,
   },
   {
     name: "marks-survive-checkpoint",
@@ -29,7 +29,7 @@ export const VALUE_MUTANTS: ReadonlyArray<Mutant> = [
     find: "resident.largeFields = undefined",
     replace: "",
     ...IN_WORLDS,
-    seed: 0,
+    seed: 5,
   },
   {
     name: "memory-pressure-salvages",
@@ -38,7 +38,7 @@ export const VALUE_MUTANTS: ReadonlyArray<Mutant> = [
     find: '"nothing")\n    if (!(row',
     replace: '"losses")\n    if (!(row',
     ...IN_WORLDS,
-    seed: 0,
+    seed: 15,
   },
   {
     name: "shortcut-accepts-accessor",
@@ -47,7 +47,25 @@ export const VALUE_MUTANTS: ReadonlyArray<Mutant> = [
     find: "property?.writable !== undefined &&",
     replace: "property !== undefined &&",
     ...IN_WORLDS,
+    seed: 2,
+  },
+  {
+    name: "digest-of-wire-form",
+    bug: "the digest of an idempotent call depends on the order of its keys",
+    file: "actor/src/idempotency.ts",
+    find: "form.values.identity",
+    replace: "form.values.wire",
+    ...IN_WORLDS,
     seed: 0,
+  },
+  {
+    name: "old-rules-read-new-tag",
+    bug: "an entry of earlier rules executes a call in the wire form",
+    file: "core/src/canonical/decoder.ts",
+    find: 'tag > ValueTag.Set && form.kind === "legacy"',
+    replace: "false",
+    ...IN_WORLDS,
+    seed: 19,
   },
   {
     name: "refused-call-sends",

@@ -186,6 +186,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
       hooks,
       settings: {
         determinism: workload.determinism,
+        ...(workload.semantics !== undefined && { semantics: workload.semantics }),
         ...(mode.traits.executes === "all" && { observer: stubTracingObserver(replica) }),
         partitions: this.#place.partitions,
         tags: this.#place.tags,

@@ -59,6 +59,8 @@ export interface Workload {
    * `"checked"` for classes that are not known to be deterministic.
    */
   readonly determinism: Determinism
+  /** The execution rules that the log names. Default: the present ones. */
+  readonly semantics?: number
   /** Generates a caller's next call. */
   next(random: Random): WorkloadCall
   /**

@@ -22,6 +22,12 @@ class Shelf {
     return this.describe()
   }
 
+  /** Callers repeat this under one idempotency key, with the keys in either order. */
+  @Command()
+  label(tags: object): string {
+    return Object.keys(tags).join()
+  }
+
   @Query()
   describe(): string {
     return digest(describeGraph(this.data).join("\n"))
@@ -76,6 +82,13 @@ class Cellar extends Shelf {
 @Replicated({ ...options, name: "simulation/Vault", messaging: true, onError: "rollback" })
 class Vault extends Cellar {}
 
+/** Runs under execution rules 4, which must refuse an argument in the wire form. */
+@Replicated({ name: "simulation/Attic", version: 1, mode: options.mode })
+class Attic {
+  @Command()
+  take(_tags: object): void {}
+}
+
 function notData(seed: number): unknown {
   return new Random(seed).pick(Object.values(NOT_DATA))()
 }
@@ -90,6 +103,8 @@ function workloadOf(name: string, actorClass: typeof Shelf, members: ReadonlyArr
     invariants: new Map(),
     refusals: { spoil: "always", shrink: "sometimes" },
     next(random) {
+      if (random.chance(0.05))
+        return { member: "label", key: "k0", args: [random.pick(TAGS)], idempotencyKey: "once" }
       const member = random.pick(["change", "change", "describe", ...members])
       const args = ["change", "bury", "spoil"].includes(member) ? [random.bits()] : []
       // A crowded heap holds only 16 actors.
@@ -98,6 +113,10 @@ function workloadOf(name: string, actorClass: typeof Shelf, members: ReadonlyArr
   }
 }
 
+const TAGS = [
+  { b: 1, a: 2 },
+  { a: 2, b: 1 },
+]
 const MISTAKES = ["bury", "look", "look", "shrink", "spoil", "isAtomic"]
 const WORKLOADS = [
   workloadOf("odd-data", Shelf, []),
@@ -105,13 +124,21 @@ const WORKLOADS = [
   workloadOf("not-data-rollback", Vault, MISTAKES),
 ]
 
+const EARLIER_RULES: Workload = {
+  ...workloadOf("earlier-rules", Shelf, []),
+  actorClass: Attic,
+  semantics: 4,
+  refusals: { take: "always" },
+  next: () => ({ member: "take", key: "a", args: [TAGS[0]] }),
+}
+
 /** State machine worlds whose commands store odd values. */
 export const valuesMode: typeof stateMachineMode = {
   ...stateMachineMode,
   kind: "values",
-  workloads: WORKLOADS,
+  workloads: [...WORKLOADS, EARLIER_RULES],
   generate(seed, limits) {
-    const workload = new Random(`values ${seed}`).pick(WORKLOADS).name
+    const workload = (seed % 20 === 19 ? EARLIER_RULES : new Random(`values ${seed}`).pick(WORKLOADS)).name
     const ordinary = generateStateMachineScenario(seed, {
       purpose: "survive",
       workload,
