@@ -1,8 +1,21 @@
 import { defineActor, Executor } from "@lockstep/actor"
 import { decodeOutcomes, encode } from "@lockstep/core"
+import type { ReplicationMode } from "@lockstep/replication"
 import { checkClassShapes, classShapeOf } from "@lockstep/runtime"
-import { type ActorClass, Command, lastWriteWins, multiMaster, primaryBackup, Replicated } from "lockstep"
+import {
+  type ActorClass,
+  Command,
+  lastWriteWins,
+  multiMaster,
+  primaryBackup,
+  Replicated,
+  stateMachine,
+  valueClass,
+  type ValueClass,
+} from "lockstep"
 import { describe, expect, it } from "vitest"
+import { describeBuild } from "../../framework/runtime/src/build/build.ts"
+import { GRAPHS } from "../../framework/testing/src/workloads/odd-values.ts"
 import { accountIn } from "./changed-class.ts"
 
 const primary = primaryBackup({ replication: "synchronous" })
@@ -31,6 +44,49 @@ describe("the shape history of a class", () => {
     expect(after([...history, merged({ b: 0 })], merged({ a: 1, b: 0 }))).toThrow(
       "`a` has a different default value",
     )
+  })
+})
+
+describe("the value classes of a class", () => {
+  const link = valueClass(URL, { name: "Link", encode: ({ href }) => href, decode: (text) => new URL(text) })
+  const voting = stateMachine({ faults: 1, faultModel: "crash" })
+
+  it("name the type of a field, in an initial state that may be any graph", () => {
+    const fields = () => {
+      const ring = {
+        graphs: Object.fromEntries(Object.entries(GRAPHS).map(([name, make]) => [name, make()])),
+      }
+      return { home: new URL("a:b"), ring: Object.assign(ring, { a: ring, b: ring }) }
+    }
+    const shape = classShapeOf(defineActor(accountIn(primary, fields, { version: 1, values: [link] })))
+    expect([shape.values, shape.fields[0]?.type, shape.fields.length < 100]).toEqual([
+      ["Link"],
+      "Link value",
+      true,
+    ])
+  })
+
+  it.each([voting, primary])("lose a name only with a migration in $kind", (mode) => {
+    const [lacking, having] = [withValues(mode, []), withValues(mode, [link])]
+    expect(after([lacking], having)).not.toThrow()
+    expect(after([having], lacking)).toThrow(/value class Link.*version to 2/)
+    expect(
+      after([having], accountIn(mode, Object, { version: 2, migrations: { 1: () => ({}) } })),
+    ).not.toThrow()
+  })
+
+  it("lose no name in a mode that merges", () => {
+    expect(after([withValues(merging, [link])], withValues(merging, []))).toThrow("keep it in `values`")
+  })
+
+  it("are part of the build", () => {
+    const digests = [link, { ...link }, { ...link, encode: String }, { ...link, decode: Object }].map(
+      (one) =>
+        describeBuild(new Map([["Account", defineActor(withValues(voting, [one]))]]), {
+          determinism: "guarded",
+        }).digest,
+    )
+    expect(digests.map((one) => digests.indexOf(one))).toEqual([0, 0, 2, 3])
   })
 })
 
@@ -66,6 +122,10 @@ describe("a primary-backup row without a recorded class shape", () => {
     })
   })
 })
+
+function withValues(mode: ReplicationMode, values: ReadonlyArray<ValueClass>): ActorClass {
+  return accountIn(mode, Object, { version: 1, values })
+}
 
 function after(history: ReadonlyArray<ActorClass>, next: ActorClass): () => void {
   return () => checkClassShapes([defineActor(next)], history.map(defineActor).map(classShapeOf))

@@ -2,7 +2,7 @@ import { rmSync } from "node:fs"
 import { join } from "node:path"
 import type { Migrations } from "@lockstep/actor"
 import type { ReplicationMode } from "@lockstep/replication"
-import { Command, LWWRegister, ORMap, PNCounter, Query, Replicated } from "lockstep"
+import { Command, LWWRegister, ORMap, PNCounter, Query, Replicated, type ValueClass } from "lockstep"
 import { caughtUp, type HostGroup } from "../groups/hosts.ts"
 
 type Fields = Record<string, unknown>
@@ -11,7 +11,11 @@ type Fields = Record<string, unknown>
 export function accountIn(
   mode: ReplicationMode,
   fields: () => Fields,
-  versions: { readonly version: number; readonly migrations?: Migrations } = { version: 1 },
+  versions: {
+    readonly version: number
+    readonly migrations?: Migrations
+    readonly values?: ReadonlyArray<ValueClass>
+  } = { version: 1 },
 ) {
   @Replicated({ name: "Account", mode, ...versions })
   class Account {

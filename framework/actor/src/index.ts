@@ -83,6 +83,7 @@ export {
 } from "./messaging.ts"
 export {
   changedFieldsOf,
+  MALFORMED_STATE,
   OPERATOR_STATE_BYTES_MAX,
   type OperatorCall,
   type ReadState,

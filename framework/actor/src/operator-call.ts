@@ -5,11 +5,13 @@ import {
   digest,
   encodeState,
   isOperatorClient,
-  unlessMalformed,
-  Unsupported,
+  Malformed,
   NO_VALUES,
   RESERVED_FIELD,
+  unlessMalformed,
+  Unsupported,
   type ValueForm,
+  ValueTag,
 } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import { type ActorDefinition, type ActorMethod, builtInMethod } from "./actor-class.ts"
@@ -27,6 +29,9 @@ export const STATE_METHOD: ActorMethod = builtInMethod("lockstep/state", "comman
 
 /** The size limit of the fields in one call or result. They fit into a batch together with the longest key. */
 export const OPERATOR_STATE_BYTES_MAX = 500 * 1024
+
+/** The refusal of a state that the replicas' present rules cannot read. */
+export const MALFORMED_STATE = "the state is malformed"
 
 /**
  * The arguments of {@link STATE_METHOD}. `state` holds encoded fields. With a `version`, they are a whole state of that
@@ -94,11 +99,16 @@ export function answerOperatorCall(
   const [action, given, version] = call
   const fields = unlessMalformed(() => decodeState(given, form.values))
   if (fields === undefined || (form.kind === "legacy" && !hasState(fields, given, form)))
-    return invalid("the state is malformed")
+    return invalid(MALFORMED_STATE)
   const actor = action === "check" ? undefined : load()
   try {
-    if (adapter !== undefined) return merge(definition, adapter, { actor, fields, action })
-    if (version === 0 || version === definition.version) return write(definition, form, actor, fields, call)
+    if (adapter !== undefined)
+      return opaqueRefusal(form, given) ?? merge(definition, adapter, { actor, fields, action })
+    if (version === 0 || version === definition.version) {
+      // An edit may leave an opaque value where it is.
+      const written = action === "edit" ? changesOf(actor, fields, form) : given
+      return opaqueRefusal(form, written) ?? write(definition, form, actor, fields, call)
+    }
     const state = migrated(definition, form, { version, fields })
     if (state instanceof Refusal) return state
     return action === "check"
@@ -161,7 +171,9 @@ function migrated(
       `the class has version ${definition.version}, and no migration from version ${from.version}`,
     )
   const state = migrate(definition, from, { runs: 1, form })
-  return state instanceof MigrationFailed ? invalid(state.problem) : (sizeRefusal(state) ?? state)
+  return state instanceof MigrationFailed
+    ? invalid(state.problem)
+    : (sizeRefusal(state) ?? opaqueRefusal(form, state) ?? state)
 }
 
 function write(
@@ -187,6 +199,27 @@ function write(
   if (action === "create") return { result: "kept" }
   const edit = action === "edit" && { edited: changedFieldsOf(current, actor, form) }
   return { result: "changed", write: { actor, isNew: false, ...edit } }
+}
+
+/** Refuses a value that the class does not declare, that does not decode, or that could not be stored again. */
+function opaqueRefusal(form: ValueForm, state: Uint8Array): Refusal | undefined {
+  if (form.kind === "legacy" || !state.includes(ValueTag.Value)) return undefined
+  try {
+    encodeState(decodeState(state, form.values, "arguments"), form)
+    return undefined
+  } catch (cause) {
+    if (cause instanceof Malformed) return invalid(cause.message)
+    throw cause
+  }
+}
+
+/** Encodes those of `fields` that differ from the actor's. */
+function changesOf(actor: object | undefined, fields: Fields, form: ValueForm): Uint8Array {
+  const isComparable = form.kind !== "legacy" && actor !== undefined && !(actor instanceof FrozenActor)
+  const changed = Object.entries(fields).filter(
+    ([name]) => isComparable && !bytesOf(actor, name, form).equals(bytesOf(fields, name, form)),
+  )
+  return encodeState(Object.fromEntries(changed), form)
 }
 
 function hidingFieldRefusal({ actorClass }: ActorDefinition, fields: Fields): Refusal | undefined {

@@ -1,5 +1,6 @@
 import type { ApiClass, ApiMethod } from "@lockstep/runtime/dynamic"
 import { describe, expect, it } from "vitest"
+import { valueChangesOf } from "../src/contract/contract.ts"
 import { printable, printableJson } from "../src/terminal.ts"
 import { moduleOf } from "../src/contract/module.ts"
 import { signatureOf } from "../src/contract/typescript-writer.ts"
@@ -26,6 +27,20 @@ describe("a contract module", () => {
     expect(text).toContain(
       '  /** A command. @param a b ends *\\/ here \\u009b */\n  "new"(arg0: unknown): Promise<unknown>',
     )
+  })
+
+  it("types a value, and shows that adding `values` or removing a name breaks callers", () => {
+    const [plain, valued] = [
+      classOf("A"),
+      { ...classOf("A", [{ ...method, result: { "x-value": "D" } }]), values: ["D"] },
+    ]
+    const text = moduleOf([classOf("B"), valued], "main")
+    expect(text).toContain("Promise<lockstep.OpaqueValue>")
+    expect(valueChangesOf(moduleOf([plain], "main"), [valued]).join()).toContain("A now has `values`")
+    for (const earlier of [text, JSON.stringify({ classes: [valued] })]) {
+      expect(valueChangesOf(earlier, [plain]).join()).toContain("no longer has the value class D")
+      expect(valueChangesOf(earlier, [classOf("B"), { ...valued, values: ["D", "E"] }])).toEqual([])
+    }
   })
 
   it("takes any arguments for a method of an earlier release", () => {

@@ -15,11 +15,13 @@ const everything = () => ({
   a: new Map([[{ $set: 1 }, new Set([new Date(5), new Uint8Array([1, 2])])]]),
   own: JSON.parse('{"__proto__":{"b":1}}'),
 })
+const values = [l.valueClass(URL, { name: "Link", encode: ({ href }) => href, decode: (text) => new URL(text) })]
 const plain = () => class {
   balance = 7
   owner = ""
   any = null
   fill() { this.any = everything(); this.owner = undefined; this.extra = 1 }
+  tangle() { this.any = Object.freeze([(this.extra = [1]), , Buffer.of(1), new URL("a:b")]) }
   add(amount) { return (this.balance += amount) }
   read() { return { ...this } }
 }
@@ -36,6 +38,7 @@ const merging = () => class {
     this.balance.add(10n ** 20n); this.flag.enable(); this.any.set(everything()); this.several.set([1])
     this.set.add({ a: 1n }); this.map.at(1).at("x").add(0); this.page.doc.getText("t").insert(0, "Hello")
   }
+  tangle() { this.any.set([Buffer.of(1), new URL("a:b")]) }
   add(amount) { this.balance.add(amount); return this.balance.value }
   read() {
     return [this.balance.exact, this.flag.value, this.any.value, this.unset.value, this.several.values, this.set.values,
@@ -43,9 +46,9 @@ const merging = () => class {
   }
 }
 function actor(type, name, mode, options) {
-  for (const method of ["fill", "add", "read"])
+  for (const method of ["fill", "tangle", "add", "read"])
     (method === "read" ? l.Query : l.Command)()(type.prototype, method, Object.getOwnPropertyDescriptor(type.prototype, method))
-  l.Replicated({ name, version: 1, mode, ...options })(type)
+  l.Replicated({ name, version: 1, mode, values, ...options })(type)
   return type
 }
 const migrations = { 1: ({ cents }) => ({ balance: cents.valueOf() / 100, owner: "", any: null }) }
@@ -173,6 +176,43 @@ describe("the data of a signed project with two partitions", () => {
     const logs = Object.values(bank.supervisor.output).join("")
     expect(logs).toMatch(/"actor-edited".*"key":"ada","fields":\["balance"\]/)
     expect(logs).toMatch(/"actors-imported".*"type":"bank\/Voting","created":1,/)
+  })
+
+  it("copies and edits actors with values, holes and shared objects", async () => {
+    for (const type of CLASSES.slice(0, 4)) await call(type, "odd", "tangle")
+    const linesOf = async (key: string) =>
+      (await bank.succeed("export"))
+        .split("\n")
+        .filter((line) => line.includes(`"key":"${key}"`))
+        .join("\n")
+    const copies = (await linesOf("odd")).replaceAll('"key":"odd"', '"key":"twin"')
+    expect(await load(copies)).toMatchObject({ code: 0, stdout: "4 actors: 4 created.\n" })
+    await bank.succeed("edit", "Voting", "twin", "balance=8", "--expect", "extra=[1]")
+    process.env["VISUAL"] = "sed -i s/8,/7,/"
+    await bank.succeed("edit", "Voting", "twin").finally(() => delete process.env["VISUAL"])
+    expect(await linesOf("twin")).toBe(copies)
+    expect(await bank.succeed("inspect", "bank/Voting", "twin")).toMatch(
+      /<omitted>\('a hole'\).*Link\('a:b'\)/s,
+    )
+  })
+
+  it("refuses unknown and undecodable values, and Lockstep's own field", async () => {
+    const rows = CLASSES.flatMap((type) =>
+      ["Link", "Other"].map((key) => JSON.stringify({ class: type, key, any: { $value: [key, "?"] } })),
+    )
+    const own = '{"class":"Voting","key":"a","state":{"lockstep/answers":1},"unchecked":true}'
+    const { code, stderr } = await load([...rows, own].join("\n"))
+    expect(code).toBe(3)
+    for (const problem of [
+      /Line \d+ and 4 more: .*of Link rejects/,
+      /4 more: .*no value class "Other"/,
+      /Line 11: .*reserves/,
+    ])
+      expect(stderr).toMatch(problem)
+    for (const change of ["lockstep/answers=1", 'any:json={"$value":["Link","?"]}'])
+      expect((await bank.project.run("edit", "Voting", "odd", change, "--unchecked")).stderr).toMatch(
+        /(reserves|rejects).*Nothing was changed/s,
+      )
   })
 
   it("exports nothing if a group's log is missing", async () => {

@@ -3,9 +3,12 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { Readable } from "node:stream"
 import { gzipSync } from "node:zlib"
+import { decodeState, encode, encodeState, OpaqueValue, ValueClasses } from "@lockstep/core"
 import { openSqlite } from "@lockstep/runtime"
 import { afterAll, describe, expect, it } from "vitest"
+import { AMOUNT, GRAPHS, ODD_DATA } from "../../testing/src/workloads/odd-values.ts"
 import { ClassFields } from "../src/data/class-fields.ts"
+import { lineOf } from "../src/data/export.ts"
 import { readRows } from "../src/data/input.ts"
 import type { InputOptions } from "../src/data/input-row.ts"
 import { csvCellOf } from "../src/data/output.ts"
@@ -28,7 +31,7 @@ const folder = mkdtempSync(join(tmpdir(), "lockstep-data-"))
 afterAll(() => rmSync(folder, { recursive: true }))
 
 /** Returns each row's key and fields, or its line and problem. */
-async function read(content: string | Buffer, options: Partial<InputOptions> = {}) {
+async function read(content: string | Buffer, options: Partial<InputOptions> = {}, into = declared) {
   const file = join(folder, "input")
   writeFileSync(file, content)
   const chunks = []
@@ -36,8 +39,8 @@ async function read(content: string | Buffer, options: Partial<InputOptions> = {
   return chunks.flat().map((row) => {
     try {
       if ("problem" in row) throw new BadValue(row.problem)
-      const values = row.fieldsFor(declared)
-      declared.conform(values, row.version === undefined ? "some" : "whole")
+      const values = row.fieldsFor(into)
+      into.conform(values, row.version === undefined ? "some" : "whole")
       return Object.assign(values, { key: row.key })
     } catch (cause) {
       if (cause instanceof BadValue) return `${row.line}: ${cause.message}`
@@ -145,4 +148,80 @@ it("a class's table keeps text as text, and gains columns for other fields and v
     1,
     1,
   ])
+})
+
+const decimal = (text: string) => new OpaqueValue("Decimal", text)
+const valueField = (path: string, value: OpaqueValue) => ({
+  path,
+  type: `${value.name} value`,
+  wire: encode(value).toString("base64"),
+})
+const exported = (own: Record<string, unknown>) =>
+  lineOf({ type: "A", key: "a", version: undefined, fields: own }, { classes: new Map() })
+
+describe("an exported line", () => {
+  it.each(Object.entries({ ...ODD_DATA, ...GRAPHS }))(
+    "gives back %s, also after a change beside it",
+    async (_, make) => {
+      const own = decodeState(encodeState({ zip: make(), sum: 1 }, new ValueClasses([AMOUNT]).wire))
+      const line = exported(own)
+      expect(line.length).toBeLessThan(500_000)
+      const [row] = await read(line.replace('"sum":1', '"sum":2'))
+      expect(encodeState(Object(row)).equals(encodeState({ ...own, sum: 2, key: "a" }))).toBe(true)
+    },
+  )
+
+  it("holds no bytes for ordinary data and values", () => {
+    expect(exported({ zip: [{ b: 1, $value: 2 }] })).toBe(
+      '{"class":"A","key":"a","state":{"zip":[{"b":1,"$value":2}]}}\n',
+    )
+    expect(exported({ zip: decimal("1") })).toContain('{"zip":{"$value":["Decimal","1"]}},"values":true}')
+  })
+
+  it("is refused if it would lose a part of its state", async () => {
+    const limits = { daily: 1 }
+    const lines = [
+      exported({ zip: [limits], limits }).replace('"daily":1', '"daily":2'),
+      exported({ zip: ODD_DATA["a hole"]?.() }).replace(/,"exact":".*"/, ""),
+      exported({ zip: Buffer.of(1) }).replace('"exact":"', "$&x"),
+    ]
+    expect((await read(lines.join(""))).filter((row) => typeof row === "string").join()).toMatch(
+      /1: zip has parts.*2: zip\[0\].*left out,3: "exact" is damaged/,
+    )
+  })
+
+  it("of 0.2.0 keeps a plain object with the key $value", async () => {
+    const zip = [{ $value: ["Helvetica", "Arial"] }, { $value: 1 }]
+    const lines = exported({ zip }) + JSON.stringify({ class: "A", key: "a", state: { zip } })
+    expect(await read(lines)).toStrictEqual([0, 1].map(() => ({ zip, key: "a" })))
+  })
+})
+
+it.each([
+  ["key,price\na,0.10", { price: decimal("0.10") }],
+  ["key;price\na;0,10", { price: decimal("0.10") }],
+  ['{"key":"a","price":"0.10"}', { price: decimal("0.10") }],
+  ['key;price\na;{"$value":["Decimal","2"]}', { price: decimal("2") }],
+  ["key;price\na;1.234", expect.stringContaining("unambiguous")],
+  ['key;fee\na;["1"]', expect.stringContaining('fee must be {"$value":["Money",…]}')],
+])("a field of a value class reads %j", async (content, expected) => {
+  const own = [valueField("price", decimal("0")), valueField("fee", new OpaqueValue("Money", [decimal("0")]))]
+  const into = new ClassFields({ type: "A", version: 1, fields: own, values: [] }, "state-machine")
+  expect(await read(content, {}, into)).toMatchObject([expected])
+})
+
+it("a table holds a value's data, and a bounded part of any graph", async () => {
+  using database = openSqlite("")
+  const own = {
+    sum: decimal("1.5"),
+    tags: Object.assign([], { 2: decimal("2") }),
+    zip: Object.values(GRAPHS).map((make) => make()),
+  }
+  await writeTables(
+    database,
+    { classes: new Map(), classNames: ["A"] },
+    Readable.from([[{ type: "A", key: "a", fields: own }]]),
+  )
+  const row = database.prepare("select sum, tags ->> 2, length(zip) < 5e5 from A").get()
+  expect(Object.values(row ?? {})).toEqual(["1.5", "2", 1])
 })

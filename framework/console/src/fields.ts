@@ -105,6 +105,7 @@ function tagOf(schema: JsonSchema): keyof typeof TAGGED | undefined {
 function typeNameOf(schema: JsonSchema): string {
   const [tag, type, variants] = [tagOf(schema), schema["type"], variantsOf(schema)]
   if (tag !== undefined) return TAGGED[tag].type
+  if (typeof schema["x-value"] === "string") return schema["x-value"]
   if (variants.length > 0) return [...new Set(variants.map(typeNameOf))].join(" | ")
   const container = Object.entries(OTHER_TAGS).find(([name]) => name in objectOf(schema["properties"]))
   const types = [type].flat().filter((one) => typeof one === "string")

@@ -1,6 +1,7 @@
 import { inspect } from "node:util"
+import { OpaqueValue } from "@lockstep/core"
 import { formatCount } from "@lockstep/operator/text"
-import { fromJson, InvalidJson, type Json } from "lockstep/dynamic"
+import { shownValueOf } from "@lockstep/runtime/dynamic"
 import { quiet } from "./components.ts"
 import { type Content, type Markup, markup } from "./markup.ts"
 
@@ -25,22 +26,13 @@ export function valueTree(value: unknown): Markup {
 
 /** Like {@link valueTree}, for a value in the JSON form. */
 export function jsonTree(json: unknown): Markup {
-  return valueTree(valueOf(json))
+  return valueTree(shownValueOf(json))
 }
 
 /** Shows an actor's fields, one below the other. */
 export function fieldsTree(fields: Readonly<Record<string, unknown>>): Markup {
-  const entries = Object.entries(fields).map(([name, json]) => [labelOf(name), valueOf(json)] as const)
+  const entries = Object.entries(fields).map(([name, json]) => [labelOf(name), shownValueOf(json)] as const)
   return markup`<div class="tree">${listOf(entries, 0, { nodes: NODES_MAX })}</div>`
-}
-
-function valueOf(json: unknown): unknown {
-  try {
-    return fromJson(json as Json) // parsed from a replica's JSON
-  } catch (cause) {
-    if (cause instanceof InvalidJson) return json
-    throw cause
-  }
 }
 
 function nodeOf(
@@ -83,7 +75,9 @@ function fitsLine(entries: Container["entries"]): boolean {
 
 function isContainer(value: unknown): value is object {
   return (
-    typeof value === "object" && value !== null && !(value instanceof Date || value instanceof Uint8Array)
+    typeof value === "object" &&
+    value !== null &&
+    !(value instanceof Date || value instanceof Uint8Array || value instanceof OpaqueValue)
   )
 }
 
@@ -118,7 +112,7 @@ function textOf(value: unknown): string {
   const text =
     typeof value === "string"
       ? JSON.stringify(value)
-      : inspect(value, { breakLength: Number.POSITIVE_INFINITY, compact: true })
+      : inspect(value, { depth: 8, breakLength: Number.POSITIVE_INFINITY, compact: true })
   const rest = text.length - TEXT_LENGTH_MAX
   return rest > 0
     ? `${text.slice(0, TEXT_LENGTH_MAX).toWellFormed()}… ${formatCount(rest)} more characters`

@@ -1,6 +1,7 @@
-import { encodeState } from "@lockstep/core"
+import { encodeState, OpaqueValue } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { snapshotOfStored } from "../../runtime/src/inspection/actor-snapshot.ts"
+import { GRAPHS } from "../../testing/src/workloads/odd-values.ts"
 import { ANSWER_SCHEMAS } from "../src/readers/inspection/answers.ts"
 import { compareCopies, type ReplicaSnapshot } from "../src/readers/inspection/comparison.ts"
 import { describeDissent, type ReplicaEvidence } from "../src/readers/inspection/evidence.ts"
@@ -11,7 +12,8 @@ function copy(
   fields: object,
   { position = 5, version = 1, bytesMax = 100_000 } = {},
 ): ReplicaSnapshot {
-  const row = Buffer.concat([Buffer.of(version, 0), encodeState(fields)])
+  const { "lockstep/answers": reserved, ...own }: { "lockstep/answers"?: Uint8Array } = fields
+  const row = Buffer.concat([Buffer.of(version, 0), encodeState(own, undefined, { reserved })])
   return { ...snapshotOfStored({ type: "Cart", key: "ada" }, row, bytesMax), replica, position }
 }
 
@@ -34,6 +36,9 @@ describe("the diff of two copies", () => {
     ["the order", { s: new Set([1, 2]) }, { s: new Set([2, 1]) }, ["s (order): [ 1, 2 ] | [ 2, 1 ]"]],
     ["the order of fields", { a: 1, b: 2 }, { b: 2, a: 1 }, ["(order of fields): a, b | b, a"]],
     ["a zero's sign", { "x y": 0 }, { "x y": -0 }, ['["x y"]: 0 | -0']],
+    ["a value", { a: new OpaqueValue("D", "1") }, { a: new OpaqueValue("D", "2") }, ["a: D('1') | D('2')"]],
+    ["a hole", { a: Object.assign([], { 1: 1 }) }, { a: [0, 1] }, ["a[0]: <omitted>('a hole') | 0"]],
+    ["freezing", { a: Object.freeze([]) }, { a: [] }, [expect.stringContaining("a (sharing, attributes")]],
     ["a kind of value", { a: [] }, { a: new Set() }, ["a: [] | Set(0) {}"]],
     [
       "hidden results",
@@ -42,6 +47,11 @@ describe("the diff of two copies", () => {
       [expect.stringMatching(/^\(results kept for idempotency keys\)/)],
     ],
   ])("names %s", (_, a, b, expected) => expect(diff(a, b)).toEqual(expected))
+
+  it.each(Object.entries(GRAPHS))("finds a difference beside %s, whole or cut", (_, make) => {
+    for (const bytesMax of [100_000, 2000])
+      expect(diff({ a: [1, make()] }, { a: [2, make()] }, { bytesMax })).toEqual(["a[0]: 1 | 2"])
+  })
 
   it("shows long texts from shortly before their first difference", () => {
     const [start, shown] = ["x".repeat(2000), "x".repeat(40)]

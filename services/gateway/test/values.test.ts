@@ -1,5 +1,6 @@
 import { gzipSync } from "node:zlib"
 import {
+  ActorError,
   Command,
   connect,
   HttpRequest,
@@ -7,6 +8,7 @@ import {
   Replicated,
   stateMachine,
   type Steps,
+  valueClass,
   Workflow,
   type WorkflowContext,
 } from "lockstep"
@@ -68,11 +70,27 @@ class Values {
   }
 }
 
+const link = valueClass(URL, { name: "Link", encode: ({ href }) => href, decode: (text) => new URL(text) })
+
+@Replicated({
+  name: "Links",
+  version: 1,
+  mode: stateMachine({ faults: 1, faultModel: "crash" }),
+  values: [link],
+})
+class Links {
+  @Query({ args: [z.instanceof(URL)], returns: v.instance(URL) })
+  parent(url: URL): URL {
+    if (url.pathname === "/") throw new ActorError("Root", url)
+    return new URL(".", url)
+  }
+}
+
 let development: Development
 let gateway: Gateway
 
 beforeAll(async () => {
-  development = await develop([Values], { onEvent: () => undefined })
+  development = await develop([Values, Links], { onEvent: () => undefined })
   gateway = createGateway({ connect: { servers: development.servers }, callers: "open" })
 })
 
@@ -85,6 +103,28 @@ const ask = (path: string, init?: RequestInit) =>
   gateway.fetch(new Request(`http://localhost/actors/Values/a/${path}`, init))
 const post = (path: string, body: string | Uint8Array, headers = {}) =>
   ask(path, { method: "POST", body, headers })
+
+const tagged = (text: string) => ({ $value: ["Link", text] })
+const parent = (url: unknown) =>
+  gateway.fetch(
+    new Request("http://localhost/actors/Links/a/parent", { method: "POST", body: JSON.stringify({ url }) }),
+  )
+
+it("takes, returns and describes the instances of a value class", async () => {
+  expect(await resultOf(parent(tagged("a:/b/c")))).toEqual(tagged("a:/b/"))
+  expect(await problemOf(parent(tagged("a:/")))).toMatchObject({ data: tagged("a:/") })
+  expect(await problemOf(parent(tagged("?")))).toMatchObject({ status: 400 })
+  expect(await problemOf(parent("a:/b"))).toMatchObject({
+    detail: expect.stringContaining('{"$value":["Link",'),
+  })
+  const document = await gateway.fetch(new Request("http://localhost/openapi.json"))
+  expect(await document.text()).toMatch(/"x-value": ?"Link"/)
+})
+
+it("keeps the order of keys, and reads $value as a key for a class without values", async () => {
+  const echoed = await post("echo", '[{"z":{"$value":1},"a":{"$value":["a","b"]}}]')
+  expect(await echoed.text()).toBe('{"z":{"$value":1},"a":{"$object":{"$value":["a","b"]}}}')
+})
 
 it("returns a long integer with the same digits, or refuses it", async () => {
   for (const digits of ["9007199254740991", "175928847299117056", "-9223372036854775808"])

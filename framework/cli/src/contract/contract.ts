@@ -10,7 +10,7 @@ import { loadClasses } from "../project/classes.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { readManifest } from "../manifest/read.ts"
 import { print, printStderr } from "../subcommand.ts"
-import { MODULE_HEADER, moduleOf } from "./module.ts"
+import { classesOfModule, MODULE_HEADER, moduleOf } from "./module.ts"
 
 interface ContractFlags extends AddressFlags {
   readonly source: string | undefined
@@ -34,7 +34,7 @@ export async function runContract(flags: ContractFlags): Promise<void> {
       `${source} and the running replicas are two sources of classes.`,
       "pass a file, or --manifest or --servers",
     )
-  if (out !== undefined) checkReplaceable(out)
+  const replaced = out === undefined ? "" : readReplaceable(out)
   const { defaultGroup, classes: all } =
     source === undefined ? await askReplicas(flags) : await readCode(source)
   const classes = select(all, flags.types)
@@ -51,17 +51,42 @@ export async function runContract(flags: ContractFlags): Promise<void> {
     )
   }
   printStderr(`Wrote ${out} with ${printable(classes.map(({ name }) => name).join(", "))}.`)
+  for (const change of valueChangesOf(replaced, classes)) printStderr(printable(`Breaking: ${change}.`))
+}
+
+/** Describes the changes to `values` since an earlier contract. They break callers, but change no signature. */
+export function valueChangesOf(earlier: string, classes: ReadonlyArray<ApiClass>): ReadonlyArray<string> {
+  return classesOfContract(earlier).flatMap(({ name, values }) => {
+    const next = classes.find((one) => one.name === name)
+    if (next === undefined) return []
+    if (values === undefined && next.values !== undefined)
+      return `${name} now has \`values\`, so Lockstep 0.2.0 cannot read its events, or the messages to it. Upgrade its subscribers and linked groups first`
+    return (values ?? [])
+      .filter((value) => next.values?.includes(value) !== true)
+      .map(
+        (value) =>
+          `${name} no longer has the value class ${value}, and refuses calls that hold one. Change those callers first`,
+      )
+  })
+}
+
+function classesOfContract(text: string): ReturnType<typeof classesOfModule> {
+  try {
+    return [...JSON.parse(text).classes]
+  } catch {
+    return classesOfModule(text)
+  }
 }
 
 /** A slip such as `--out actors.ts` must not destroy source code. */
-function checkReplaceable(file: string): void {
+function readReplaceable(file: string): string {
   let text: string
   try {
     text = readFileSync(file, "utf8")
   } catch {
-    return // there is nothing to destroy, and writing reports any other problem
+    return "" // there is nothing to destroy, and writing reports any other problem
   }
-  if (text.trim() === "" || text.includes(MODULE_HEADER) || /^\{\s*"defaultGroup":/.test(text)) return
+  if (text.trim() === "" || text.includes(MODULE_HEADER) || /^\{\s*"defaultGroup":/.test(text)) return text
   throw new Failure(
     "refused",
     `${file} exists, and lockstep contract did not write it. Nothing was changed.`,

@@ -13,12 +13,23 @@ export function moduleOf(classes: ReadonlyArray<ApiClass>, defaultGroup: string)
   const names = exportNamesOf(classes)
   return [
     `${MODULE_HEADER} Do not edit it; run the command again when the classes change.`,
-    ...(classes.some((one) => modeTypeOf(one) !== "unknown")
+    ...(classes.some((one) => modeTypeOf(one) !== "unknown" || one.values)
       ? ['import type * as lockstep from "lockstep"']
       : []),
     'import { declareActor } from "lockstep/dynamic"',
     ...classes.flatMap((one, i) => ["", ...linesOfClass(one, { name: names[i] ?? "", defaultGroup })]),
   ].join("\n")
+}
+
+/** Reads the classes' names and `values` back from a module, which a formatter may have changed. */
+export function classesOfModule(text: string): ReadonlyArray<Pick<ApiClass, "name" | "values">> {
+  return Array.from(
+    text.matchAll(/>\(\{\s*name: ["'](.*?)["'],(.*?)\smethods:/gs),
+    ([, name = "", facts = ""]) => {
+      const [, list] = /\svalues: \[(.*?)\]/s.exec(facts) ?? []
+      return list === undefined ? { name } : { name, values: list.match(/[\w./-]+/g) ?? [] }
+    },
+  )
 }
 
 function linesOfClass(

@@ -81,6 +81,7 @@ function typeOf(json: Json | undefined, scope: Scope): string {
   const [members, { type, allOf }] = [alternativesOf(schema), schema]
   const values = "const" in schema ? [schema["const"] ?? null] : schema["enum"]
   if (json === false || "not" in schema) return "never"
+  if ("x-value" in schema) return "lockstep.OpaqueValue"
   if ("$ref" in schema) return scope.aliases.get(schema["$ref"]) ?? "unknown"
   if (isJsonArray(values)) return unionOf(values.map(literalOf))
   if (members !== undefined) return unionOf(members.map((member) => typeOf(member, scope)))

@@ -1,7 +1,8 @@
-import { decode } from "@lockstep/core"
+import { decode, OpaqueValue } from "@lockstep/core"
 import { executorsOf } from "@lockstep/replication"
 import type { ClassShape } from "@lockstep/runtime"
-import { BadValue, converted, describeType, type Fields, typeOf } from "./value.ts"
+import type { JsonDialect } from "@lockstep/runtime/dynamic"
+import { BadValue, converted, describeType, type Fields, sampleOf, typeOf } from "./value.ts"
 
 /** The fields of a class, as its replicas or an archive describe them. */
 export class ClassFields {
@@ -12,18 +13,25 @@ export class ClassFields {
   readonly hasCounters: boolean
   /** In a mode that merges: the values of the fields that were never written. */
   readonly unwritten: Fields = {}
+  readonly dialect: JsonDialect
+  /** For each field whose instance may be given as its data alone, the initial one. */
+  readonly samples = new Map<string, OpaqueValue>()
   readonly #fields: FieldTypes = new Map()
 
-  constructor({ type: name, version, fields }: ClassShape, mode: string) {
+  constructor({ type: name, version, fields, values }: ClassShape, mode: string) {
     this.name = name
     this.version = version
+    this.dialect = values ? "values" : "plain"
     this.merges = executorsOf(mode) === "any"
     this.hasCounters = this.merges && fields.some(({ type }) => type?.endsWith("PNCounter"))
     const byPath = new Map<string, FieldTypes>()
-    for (const { path, type = "", initial } of fields) {
+    for (const { path, type = "", initial, wire = initial } of fields) {
       const [crdt = ""] = type.split(" ")
-      if (initial !== undefined) this.unwritten[path] = decode(Buffer.from(initial, "base64"))
-      else if (this.merges && EMPTY_CRDTS.has(crdt)) this.unwritten[path] = EMPTY_CRDTS.get(crdt)
+      const value =
+        wire === undefined ? structuredClone(EMPTY_CRDTS.get(crdt)) : decode(Buffer.from(wire, "base64"))
+      if (this.merges && (wire !== undefined || EMPTY_CRDTS.has(crdt))) this.unwritten[path] = value
+      const sample = sampleOf(value)
+      if (sample !== undefined) this.samples.set(path, sample)
       const own = !this.merges
         ? type || undefined
         : crdt === "PNCounter"
@@ -51,7 +59,10 @@ export class ClassFields {
     for (const name in fields) {
       const type = this.typeOf(name)
       if (type === undefined) continue
+      const sample = this.samples.get(name)
       if (fields[name] === undefined) Reflect.deleteProperty(fields, name)
+      else if (sample !== undefined && typeOf(fields[name]) === typeOf(sample.data))
+        fields[name] = new OpaqueValue(sample.name, fields[name])
       else fields[name] = converted(fields[name], type, name)
     }
     const problem = this.problemOf(fields, extent)
@@ -91,7 +102,7 @@ function typeProblemOf(types: FieldTypes, fields: Fields, extent: Extent, path: 
     const value = fields[name]
     const fits =
       type === "integer" ? typeof value === "bigint" || Number.isSafeInteger(value) : typeOf(value) === type
-    if (type !== undefined && !fits)
+    if (type !== undefined && !fits && !(type === "Uint8Array" && value instanceof Uint8Array))
       return `${path}${name} must be ${describeType(type)}, but is ${describeType(typeOf(value) ?? String(value))}`
     if (inner.size === 0) continue
     const problem = typeProblemOf(inner, value as Fields, "whole", `${path}${name}.`) // its type is Object

@@ -11,7 +11,15 @@ import {
 } from "./input-row.ts"
 import { withoutFormulaMark } from "./output.ts"
 import { columnsOf } from "./tables.ts"
-import { BadValue, type Fields, type NumberStyle, quoted, splitTypedName, valueOfText } from "./value.ts"
+import {
+  BadValue,
+  type Fields,
+  type NumberStyle,
+  quoted,
+  splitTypedName,
+  type TextField,
+  valueOfText,
+} from "./value.ts"
 
 const DELIMITERS = [",", ";", "\t", "|"]
 const LINE_BREAK = /\r*\n|\r/g
@@ -108,10 +116,8 @@ interface Layout {
   readonly isPadded: boolean
 }
 
-interface Column {
+interface Column extends TextField {
   readonly index: number
-  readonly name: string
-  readonly type: string | undefined
 }
 
 class Header {
@@ -180,6 +186,8 @@ class Header {
       return {
         index,
         name: field ?? name,
+        dialect: declared.dialect,
+        sample: declared.samples.get(field ?? name),
         type: type ?? (field === undefined ? "string" : declared.typeOf(field)),
       }
     })

@@ -4,7 +4,15 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { changedFieldsOf, checkActorKey, type OperatorCall, type ReadState } from "@lockstep/actor"
-import { ActorError, decodeState, encode, encodeState, InvalidArgument, LockstepError } from "@lockstep/core"
+import {
+  ActorError,
+  decodeState,
+  encode,
+  encodeState,
+  InvalidArgument,
+  LockstepError,
+  Unsupported,
+} from "@lockstep/core"
 import { Failure } from "@lockstep/operator/text"
 import { executorsOf } from "@lockstep/replication"
 import { isJsonObject, parseJson, stringifyJson } from "@lockstep/runtime/dynamic"
@@ -12,15 +20,16 @@ import { announceTarget } from "../deployment/address.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { printable, printEscaped } from "../terminal.ts"
 import { type ClassFields, missingClassText } from "./class-fields.ts"
-import { type LiveClass, LiveProject, type ProjectFlags } from "./live-project.ts"
+import { withJsonChanges } from "./exact-state.ts"
+import { type LiveClass, LiveProject, problemOfRefusal, type ProjectFlags } from "./live-project.ts"
 import {
   BadValue,
   type Fields,
-  fieldsOfJson,
   jsonOfFields,
   jsonTextOf,
   quoted,
   readingJson,
+  sampleOf,
   splitTypedName,
   typeOf,
   valueOfText,
@@ -55,8 +64,8 @@ export async function editActor(options: EditOptions): Promise<void> {
     editor.discard()
   } catch (cause) {
     editor.keep()
-    if (cause instanceof BadValue || cause instanceof InvalidArgument) {
-      const problem = cause instanceof BadValue ? cause.message : cause.detail
+    if (cause instanceof BadValue || cause instanceof Unsupported || cause instanceof InvalidArgument) {
+      const problem = cause instanceof InvalidArgument ? problemOfRefusal(cause) : cause.message
       throw new Failure("usage", printable(`${problem}. Nothing was changed.`), "lockstep edit --help")
     }
     if (cause instanceof ActorError)
@@ -82,7 +91,11 @@ async function edit(target: LiveClass, editor: Editor, options: EditOptions): Pr
   if (read === null)
     throw refusal(`${actor} does not exist`, "check the key, or create the actor with lockstep import")
   const before: Fields = decodeState(read.state)
-  const [unexpected] = changedFieldsOf(before, withAssignments(before, expected, declared))
+  // An assignment cannot state freezing or sharing, so only the JSON forms are compared.
+  const seen = withAssignments(before, expected, declared)
+  const unexpected = changedFieldsOf(before, seen).find(
+    (name) => !Object.hasOwn(before, name) || jsonTextOf(before[name]) !== jsonTextOf(seen[name]),
+  )
   if (unexpected !== undefined)
     throw refusal(
       `${unexpected} of ${actor} is ${shownOf(before, unexpected)}`,
@@ -92,10 +105,9 @@ async function edit(target: LiveClass, editor: Editor, options: EditOptions): Pr
   const after = options.unchecked ? edited : checked(before, edited, declared)
   const changed = changedFieldsOf(before, after)
   if (changed.length === 0) return printEscaped(`${actor} has these values. Nothing was changed.`)
-  if (
-    !options.dryRun &&
-    (await send("edit", encodeState(after), isWhole ? read.version : 0, read.digest)) === "kept"
-  )
+  // A field that is written alone no longer shares objects with the others.
+  const state = encodeState(isWhole ? after : Object.fromEntries(changed.map((name) => [name, after[name]])))
+  if (!options.dryRun && (await send("edit", state, isWhole ? read.version : 0, read.digest)) === "kept")
     throw refusal(`a call has changed ${actor} since it was read`, "run the command again")
   printEscaped(
     actor,
@@ -126,7 +138,8 @@ function withAssignments(
     const own = isKnown
       ? (declared.typeOf(name) ?? (text === "null" ? "JSON" : typeOf(fields[name])))
       : "string"
-    return [name, valueOfText(text, { name, type: type ?? own }, "plain")]
+    const sample = declared.samples.get(name) ?? sampleOf(fields[name])
+    return [name, valueOfText(text, { name, type: type ?? own, dialect: declared.dialect, sample }, "plain")]
   })
   return { ...fields, ...Object.fromEntries(values) }
 }
@@ -164,7 +177,7 @@ class Editor {
     if (code !== 0) throw new BadValue(`the editor ${program} has failed`)
     const json = readingJson("the file", () => parseJson(readFileSync(file, "utf8").trim()))
     if (!isJsonObject(json)) throw new BadValue("the file must hold an object of fields")
-    return fieldsOfJson(json)
+    return withJsonChanges(fields, json, "To replace the whole field, pass field=value")
   }
 
   keep(): void {

@@ -6,6 +6,7 @@ import { writeWholeFile } from "../backup/archive.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { findClassName, missingClassText } from "./class-fields.ts"
+import { annotationsOf } from "./exact-state.ts"
 import { readRows } from "./input.ts"
 import { writeOutput } from "./output.ts"
 import { Snapshot, type SnapshotActor, type SnapshotFlags } from "./snapshot.ts"
@@ -94,12 +95,16 @@ async function keysOf({ keys, keysFile }: ExportOptions): Promise<ReadonlySet<st
 }
 
 /** Commands may give an actor other fields and types than a new one has. `unchecked` lets it pass an import. */
-function lineOf({ type, key, version, fields }: SnapshotActor, { classes }: Snapshot): string {
+export function lineOf(
+  { type, key, version, fields }: SnapshotActor,
+  { classes }: Pick<Snapshot, "classes">,
+): string {
   const declared = classes.get(type)
   const isCurrent = version === undefined || version === declared?.version
   const problem = isCurrent
     ? declared?.problemOf(fields, version === undefined ? "some" : "whole")
     : undefined
   const unchecked = problem === undefined ? undefined : true
-  return `${stringifyJson({ class: type, key, version, state: jsonOfFields(fields), unchecked })}\n`
+  const state = jsonOfFields(fields)
+  return `${stringifyJson({ class: type, key, version, state, unchecked, ...annotationsOf(fields, state) })}\n`
 }

@@ -5,7 +5,7 @@ import { errorMessageOf, Failure, formatCount, formatCountOf } from "@lockstep/o
 import { announceTarget } from "../deployment/address.ts"
 import { print, printStderr, shutdownSignal } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
-import { type LiveClass, LiveProject, type ProjectFlags } from "./live-project.ts"
+import { type LiveClass, LiveProject, problemOfRefusal, type ProjectFlags } from "./live-project.ts"
 import { RowProgress } from "./progress.ts"
 import { type CheckOptions, RowCheck } from "./row-check.ts"
 import { Spool, type SpooledRow } from "./spool.ts"
@@ -103,7 +103,7 @@ class RowWriter {
     } catch (cause) {
       if (!(cause instanceof InvalidArgument || cause instanceof ActorError)) throw cause
       this.counts.refused++
-      problem = `was refused: ${cause instanceof InvalidArgument ? cause.detail : String(cause.data)}`
+      problem = `was refused: ${cause instanceof InvalidArgument ? problemOfRefusal(cause) : String(cause.data)}`
     }
     if (this.#linesShown++ < LINES_SHOWN_MAX)
       printStderr(printable(`Line ${line}: ${target.fields.name} ${quoted(key)} ${problem}.`))

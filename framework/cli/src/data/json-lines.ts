@@ -1,4 +1,6 @@
+import { decodeState, unlessMalformed } from "@lockstep/core"
 import { isJsonObject, type Json, parseJson } from "@lockstep/runtime/dynamic"
+import { withJsonChanges } from "./exact-state.ts"
 import {
   type BadLine,
   type InputChunks,
@@ -7,7 +9,7 @@ import {
   LINE_LENGTH_MAX,
   unreadable,
 } from "./input-row.ts"
-import { BadValue, type Fields, fieldsOfJson, readingJson } from "./value.ts"
+import { BadValue, fieldsOfJson, type JsonFields, readingJson } from "./value.ts"
 
 /** Reads the lines of an export, and lines that hold a key beside the fields. `isListed` lines form an array. */
 export async function* readJsonLines(
@@ -47,19 +49,30 @@ export async function* readJsonLines(
   yield rowsOf([rest])
 }
 
-const ENVELOPE: ReadonlySet<string> = new Set(["class", "key", "version", "state", "unchecked"])
+const ENVELOPE: ReadonlySet<string> = new Set([
+  "class",
+  "key",
+  "version",
+  "state",
+  "unchecked",
+  "values",
+  "exact",
+])
 
 function rowOf(json: Json, line: number, { keyColumn = "key", skip = [] }: InputOptions): InputRow {
   if (!isJsonObject(json)) throw new BadValue("the line is not a JSON object")
-  const { class: type, version, state, unchecked, [keyColumn]: given } = json
+  const { class: type, version, state, unchecked, values, exact, [keyColumn]: given } = json
   if (typeof given !== "string" && !(typeof given === "number" && Number.isSafeInteger(given)))
     throw new BadValue(
       `"${keyColumn}" must hold the actor's key as a string. For another name, pass --key-column`,
     )
   const key = String(given)
-  if (!isJsonObject(state) || !Object.keys(json).every((name) => ENVELOPE.has(name))) {
-    const fieldsFor: InputRow["fieldsFor"] = ({ names }) => {
-      const fields = fieldsOf(json, skip)
+  // A flat line may have fields of these names.
+  const hasOwnFields =
+    (values !== undefined && values !== true) || (exact !== undefined && typeof exact !== "string")
+  if (!isJsonObject(state) || hasOwnFields || !Object.keys(json).every((name) => ENVELOPE.has(name))) {
+    const fieldsFor: InputRow["fieldsFor"] = ({ names, dialect }) => {
+      const fields = fieldsOfJson(without(json, skip), dialect)
       for (const name of ["class", keyColumn]) if (!names.includes(name)) Reflect.deleteProperty(fields, name)
       return fields
     }
@@ -68,11 +81,22 @@ function rowOf(json: Json, line: number, { keyColumn = "key", skip = [] }: Input
   if (type !== undefined && typeof type !== "string") throw new BadValue('"class" must be a string')
   if (version !== undefined && !(typeof version === "number" && Number.isSafeInteger(version) && version > 0))
     throw new BadValue('"version" must be a positive integer')
-  return { line, key, type, version, unchecked: unchecked === true, fieldsFor: () => fieldsOf(state, skip) }
+  const fieldsFor: InputRow["fieldsFor"] = ({ dialect }) => {
+    if (exact === undefined) return fieldsOfJson(without(state, skip), values === true ? "values" : dialect)
+    const original =
+      typeof exact === "string" && unlessMalformed(() => decodeState(Buffer.from(exact, "base64")))
+    if (!original) throw new BadValue('"exact" is damaged. Export the actor again')
+    return withJsonChanges(
+      original,
+      without(state, skip),
+      'To import only what "state" shows, remove "exact"',
+    )
+  }
+  return { line, key, type, version, unchecked: unchecked === true, fieldsFor }
 }
 
-function fieldsOf(json: { readonly [name: string]: Json }, skip: ReadonlyArray<string>): Fields {
-  const fields = fieldsOfJson(json)
-  for (const name of skip) Reflect.deleteProperty(fields, name)
-  return fields
+function without(json: JsonFields, skip: ReadonlyArray<string>): JsonFields {
+  return skip.length === 0
+    ? json
+    : Object.fromEntries(Object.entries(json).filter(([name]) => !skip.includes(name)))
 }

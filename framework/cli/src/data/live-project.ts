@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { GroupName, NoQuorum, OutcomeUnknown, Overloaded } from "@lockstep/core"
+import { MALFORMED_STATE } from "@lockstep/actor"
+import { GroupName, type InvalidArgument, NoQuorum, OutcomeUnknown, Overloaded } from "@lockstep/core"
 import { type Connection, describeGroup, openConnection } from "@lockstep/nats"
 import { requestReplicaReports } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
@@ -149,6 +150,13 @@ export class LiveProject implements AsyncDisposable {
       send: (key, call) => sendPatiently(() => client.send(key, call), performance.now() + timeoutMs),
     }
   }
+}
+
+/** Explains the refusal of an operator's call. These commands send no malformed state, only one that is too new. */
+export function problemOfRefusal({ detail }: InvalidArgument): string {
+  return detail === MALFORMED_STATE
+    ? "the group cannot yet store such data as value classes, Buffers, holes, or shared or frozen objects. First upgrade all its replicas to this version of Lockstep"
+    : detail
 }
 
 /** Returns the groups that have existed, that the servers lack, and that replicas or the manifest still know. */

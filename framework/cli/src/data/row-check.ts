@@ -4,12 +4,13 @@ import { Failure, formatBytes, formatCount, formatCountOf } from "@lockstep/oper
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { missingClassText } from "./class-fields.ts"
+import { isLegacyState } from "./exact-state.ts"
 import { readRows } from "./input.ts"
 import { inputNameOf, type InputOptions, type InputRow, unreadable } from "./input-row.ts"
-import type { LiveClass, LiveProject } from "./live-project.ts"
+import { type LiveClass, type LiveProject, problemOfRefusal } from "./live-project.ts"
 import { RowProgress } from "./progress.ts"
 import type { Spool, SpooledRow } from "./spool.ts"
-import { BadValue, type Fields, quoted } from "./value.ts"
+import { BadValue, type Fields, fieldsOfJson, jsonOfFields, quoted } from "./value.ts"
 
 export interface CheckOptions extends InputOptions {
   readonly type: string | undefined
@@ -100,7 +101,9 @@ export class RowCheck {
       throw new BadValue(
         `the fields take ${formatBytes(state.length)}, but the limit is ${formatBytes(OPERATOR_STATE_BYTES_MAX)}`,
       )
-    if (isUnchecked || declared.merges) {
+    const isLegacy = isLegacyState(fields, state)
+    if (declared.merges && !isLegacy) checkTrees(fields)
+    if (isUnchecked || declared.merges || !isLegacy) {
       const answer = target.send(key, encode(["check", state, version] satisfies OperatorCall))
       const verdict = answer.catch((cause: unknown) => this.#reject(line, cause))
       verdict.catch(() => undefined) // it is awaited after the chunk
@@ -132,7 +135,7 @@ export class RowCheck {
 
   /** Notes an error that is the line's fault, and throws any other. */
   #reject(line: number, cause: unknown): void {
-    if (cause instanceof InvalidArgument) this.#note(line, cause.detail)
+    if (cause instanceof InvalidArgument) this.#note(line, problemOfRefusal(cause))
     else if (cause instanceof ActorError) this.#note(line, String(cause.data))
     else if (cause instanceof BadValue || cause instanceof Unsupported) this.#note(line, cause.message)
     else throw cause
@@ -153,6 +156,16 @@ export class RowCheck {
       `${inputNameOf(this.#options)} has ${formatCountOf(this.#badLines, "problem")} in ${formatCountOf(rows, "row")}. Nothing was changed.`,
       "correct these lines, or leave out a column with --skip; then run the command again",
     )
+  }
+}
+
+/** A mode that merges stores trees, and a replica would unfold shared objects without a limit. */
+function checkTrees(fields: Fields): void {
+  try {
+    fieldsOfJson(jsonOfFields(fields))
+  } catch (cause) {
+    if (!(cause instanceof BadValue)) throw cause
+    throw new BadValue("the row has holes, cycles, or too much sharing or depth for a mode that merges")
   }
 }
 

@@ -1,8 +1,9 @@
 import type { DatabaseSync, SQLInputValue, StatementSync } from "node:sqlite"
+import { OpaqueValue } from "@lockstep/core"
 import { Failure } from "@lockstep/operator/text"
+import { isOmitted, stringifyJson, toJson, treesOf } from "@lockstep/runtime/dynamic"
 import { type ClassFields, findClassName } from "./class-fields.ts"
 import type { Snapshot, SnapshotActor } from "./snapshot.ts"
-import { jsonTextOf } from "./value.ts"
 
 /** SQLite allows 2,000 columns. */
 const FIELDS_MAX = 1990
@@ -68,7 +69,7 @@ class Table {
   }
 
   insert({ key, version = this.#version, fields: own }: SnapshotActor): void {
-    const fields = version === this.#version ? own : { ...own, _version: version }
+    const fields = treesOf(version === this.#version ? own : { ...own, _version: version })
     for (const name in fields) if (!this.#fields.has(name)) this.#addColumn(name)
     this.#insert ??= this.#database.prepare(
       `INSERT INTO ${this.#name} VALUES (?${", ?".repeat(this.#fields.size)})`,
@@ -94,12 +95,13 @@ class Table {
 }
 
 function sqlValueOf(value: unknown): SQLInputValue {
+  if (value instanceof OpaqueValue && !isOmitted(value)) return sqlValueOf(value.data)
   if (value === null || value === undefined) return null
   if (typeof value === "string" || value instanceof Uint8Array) return value
   if (typeof value === "boolean") return BigInt(value)
   if (typeof value === "bigint") return BigInt.asIntN(64, value) === value ? value : String(value)
   if (typeof value === "number") return Number.isSafeInteger(value) ? BigInt(value) : value // SQLite stores NaN as NULL
-  return value instanceof Date ? value.toJSON() : jsonTextOf(value)
+  return value instanceof Date ? value.toJSON() : stringifyJson(toJson(value, { exact: true, bare: true }))
 }
 
 function identifier(name: string): string {

@@ -1,6 +1,19 @@
-import { fromJson, InvalidJson, type Json, parseJson, stringifyJson, toJson } from "@lockstep/runtime/dynamic"
+import { OpaqueValue } from "@lockstep/core"
+import {
+  fromJson,
+  InvalidJson,
+  type Json,
+  type JsonDialect,
+  parseJson,
+  readJson,
+  stringifyJson,
+  toJson,
+  treeOf,
+  treesOf,
+} from "@lockstep/runtime/dynamic"
 
 export type Fields = Record<string, unknown>
+export type JsonFields = { readonly [name: string]: Json }
 
 /** The user's input is wrong. The message is a clause that names the field. */
 export class BadValue extends Error {}
@@ -11,32 +24,36 @@ export type NumberStyle = "plain" | "either" | "point" | "comma"
 /** Returns a value's type as a class's shape names it. Null and undefined have none. */
 export function typeOf(value: unknown): string | undefined {
   if (value === null || value === undefined) return undefined
+  if (value instanceof OpaqueValue) return `${value.name} value`
+  if (Buffer.isBuffer(value)) return "Buffer"
   return typeof value === "object" ? Object.prototype.toString.call(value).slice(8, -1) : typeof value
 }
 
 export function describeType(type: string): string {
   if (type === "null" || type === "undefined") return type
+  if (type.endsWith(" value")) return `{"$value":["${type.split(" ")[0]}",…]}`
   return /^[AOi]/.test(type) ? `an ${type.toLowerCase()}` : `a ${type}`
 }
 
-/** Returns the exact JSON form of each field. */
-export function jsonOfFields(fields: Fields): Fields {
-  const json = { ...fields }
+/** Returns the JSON form of each field, unfolded into a tree. */
+export function jsonOfFields(fields: Fields): JsonFields {
+  const json = treesOf(fields)
   for (const name in json) json[name] = toJson(json[name], EXACT)
-  return json
+  return json as JsonFields // each field was converted
 }
 
 export function jsonTextOf(value: unknown): string {
-  return stringifyJson(toJson(value, EXACT))
+  return stringifyJson(toJson(treeOf(value), EXACT))
 }
 
 const EXACT = { exact: true }
 
 /** The inverse of {@link jsonOfFields}. Throws {@link BadValue}. */
-export function fieldsOfJson(json: { readonly [name: string]: Json }): Fields {
+export function fieldsOfJson(json: JsonFields, dialect: JsonDialect = "values"): Fields {
   const fields: Fields = { ...json }
   for (const name in json)
-    if (typeof json[name] === "object") fields[name] = readingJson(name, () => fromJson(json[name] ?? null))
+    if (typeof json[name] === "object")
+      fields[name] = readingJson(name, () => readJson(json[name] ?? null, dialect))
   return fields
 }
 
@@ -54,18 +71,35 @@ export function readingJson<Value>(name: string, read: () => Value): Value {
 export function converted(value: unknown, type: string, name: string): unknown {
   if (type === "bigint" && typeof value === "number" && Number.isSafeInteger(value)) return BigInt(value)
   if (type === "Date" && typeof value === "string") return dateOf(value, name)
+  if (type === "Buffer" && value instanceof Uint8Array && !Buffer.isBuffer(value)) return Buffer.from(value)
   if (type === "Set" && Array.isArray(value)) return new Set(value)
   if (type === "Array" && value instanceof Set) return [...value]
   return type === "Map" && typeOf(value) === "Object" ? new Map(Object.entries(Object(value))) : value
 }
 
+/** What a text is read as. */
+export interface TextField {
+  readonly name: string
+  readonly type: string | undefined
+  readonly dialect: JsonDialect
+  /** The result of {@link sampleOf} for the field. */
+  readonly sample?: OpaqueValue | undefined
+}
+
+/** Returns `value` if it is an instance whose data holds no other instance. Such data alone can stand for one. */
+export function sampleOf(value: unknown): OpaqueValue | undefined {
+  return value instanceof OpaqueValue && !jsonTextOf(value.data).includes('{"$value":') ? value : undefined
+}
+
 /** Reads a CSV cell or a command's argument as a value of a field. Throws {@link BadValue}, and never guesses. */
-export function valueOfText(
-  whole: string,
-  { name, type }: { readonly name: string; readonly type: string | undefined },
-  numbers: NumberStyle,
-): unknown {
-  const text = whole.trim()
+export function valueOfText(whole: string, field: TextField, numbers: NumberStyle): unknown {
+  const [{ name, type, dialect, sample }, text] = [field, whole.trim()]
+  if (type?.endsWith(" value") && !/^\{\s*"\$value"/.test(text)) {
+    const { data, name: ofClass } = sample ?? fail(name, describeType(type), text)
+    const isDecimal = typeof data === "string" && /^-?\d+(\.\d+)?$/.test(data)
+    const inner = { name, dialect, type: isDecimal ? "decimal" : typeOf(data) }
+    return new OpaqueValue(ofClass, valueOfText(whole, inner, numbers))
+  }
   if (type === "string" || (type === undefined && !LIKE_JSON.test(text))) return whole
   if (type === undefined)
     throw new BadValue(
@@ -75,18 +109,20 @@ export function valueOfText(
   if (type === "boolean") return BOOLEANS.get(text.toLowerCase()) ?? fail(name, "true or false", text)
   if (!NUMERIC.has(type) || text.startsWith("{"))
     return converted(
-      readingJson(name, () => fromJson(parseJson(text))),
+      readingJson(name, () => readJson(parseJson(text), dialect)),
       type,
       name,
     )
   const digits = plainNumberOf(text, numbers)
   if (digits === undefined) {
     const isStyled = (plainNumberOf(text, "point") ?? plainNumberOf(text, "comma")) !== undefined
+    if (type === "decimal" && !isStyled) return whole // `decode` may know it, as with "Infinity"
     const hint = isStyled
       ? ". Leave out the thousands separators, or import with --decimal point or comma"
       : ""
     return fail(name, isStyled ? "an unambiguous number" : "a number", text, hint)
   }
+  if (type === "decimal") return digits
   const [, integer] = /^(-?\d{1,4096})(?:\.0*)?$/.exec(digits) ?? []
   if (type !== "number") return BigInt(integer ?? fail(name, "an integer", text))
   const value = Number(digits)
@@ -101,7 +137,8 @@ export function splitTypedName(text: string): { readonly name: string; readonly 
 }
 
 const LIKE_JSON = /^(["[{].*|true|false|null|[-+]?\d[\d.,]*(e[+-]?\d+)?)$/is
-const NUMERIC: ReadonlySet<string> = new Set(["number", "bigint", "integer"])
+/** A decimal is a number that stays text, as the data of a value class. */
+const NUMERIC: ReadonlySet<string> = new Set(["number", "bigint", "integer", "decimal"])
 const BOOLEANS: ReadonlyMap<string, boolean> = new Map([
   ...["true", "t", "yes", "y", "1"].map((word) => [word, true] as const),
   ...["false", "f", "no", "n", "0"].map((word) => [word, false] as const),

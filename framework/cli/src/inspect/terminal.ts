@@ -6,7 +6,7 @@ import type {
   JsonForm,
   ReplicaValue,
 } from "@lockstep/operator/readers"
-import { fromJson, type Json } from "lockstep/dynamic"
+import { shownValueOf } from "@lockstep/runtime/dynamic"
 
 // The lines hold users' text, so pass them through `printable`.
 
@@ -101,16 +101,7 @@ function argumentsOf(args: JsonForm): string {
 
 function textOf(json: JsonForm, breakLength: number): string {
   const options = { depth: null, maxArrayLength: null, maxStringLength: null, breakLength }
-  return inspect(valueOf(json), { ...options, compact: breakLength === Infinity ? true : 3 })
-}
-
-/** A bigint may have more digits than `fromJson` accepts. Such a value stays in its JSON form. */
-function valueOf(json: JsonForm): unknown {
-  try {
-    return fromJson(json as Json) // written by `toJson`
-  } catch {
-    return json
-  }
+  return inspect(shownValueOf(json), { ...options, compact: breakLength === Infinity ? true : 3 })
 }
 
 function nameOf({ type, key }: { readonly type: string; readonly key: string }): string {

@@ -75,7 +75,9 @@ export const lastWriteWinsFieldsAdapter: CrdtAdapter = {
   describeField(value, values) {
     const bytes = encode(value, "value", values.identity)
     const initial = bytes.length <= INITIAL_BYTES_MAX && { initial: bytes.toString("base64") }
-    return { type: "plain data", default: digest(bytes), ...initial }
+    const exact = encode(value, "value", values.wire)
+    const wire = initial && !exact.equals(bytes) && { wire: exact.toString("base64") }
+    return { type: "plain data", default: digest(bytes), ...initial, ...wire }
   },
   activate(definition, row, _writer, legacyReaders) {
     const draft = draftOfRow(row, new ContentCodec(definition.values, legacyReaders))

@@ -78,13 +78,14 @@ function shortDigestOf(text: string): string {
 }
 
 /**
- * Returns a digest for each method and one for the rest of the class, so operators can see which part
- * changed.
+ * Returns a digest for each method, for `values` and for the rest of the class, so operators can see which
+ * part changed.
  */
 function methodDigestsOf({
   type,
   actorClass,
   members,
+  values,
 }: ActorDefinition): ReadonlyArray<readonly [string, string]> {
   let rest = Function.prototype.toString.call(actorClass)
   const methods = [...members].map(([name, { implementation, workflow }]): readonly [string, string] => {
@@ -93,6 +94,12 @@ function methodDigestsOf({
     rest = rest.replace(source, "")
     return [`${type}.${name}`, shortDigestOf(source)]
   })
+  const codecs = Array.from(values.byName.values(), (one) => [
+    one.name,
+    one.encode.toString(),
+    one.decode.toString(),
+  ])
+  if (values.isDeclared) methods.push([`values of ${type}`, shortDigestOf(codecs.flat().join("\0"))])
   return [...methods, [`class ${type}`, shortDigestOf(rest)]]
 }
 

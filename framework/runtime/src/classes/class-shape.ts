@@ -5,6 +5,7 @@ import {
   newActor,
   WrongBuild,
 } from "@lockstep/actor"
+import { encode, NESTING_DEPTH_MAX, type ValueClasses } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 
 /**
@@ -15,6 +16,8 @@ export interface ClassShape {
   readonly type: string
   readonly version: number
   readonly fields: ReadonlyArray<FieldShape>
+  /** The names of the value classes. Absent if the class lacks the option `values`. */
+  readonly values?: ReadonlyArray<string>
 }
 
 interface FieldShape {
@@ -22,7 +25,7 @@ interface FieldShape {
   readonly path: string
   /**
    * Type of the field's initial value. Absent if the initial value is null or undefined, because the type of
-   * later values is then unknown.
+   * later values is then unknown. An instance of a value class has its declared name, as in `Decimal value`.
    */
   readonly type?: string
   /**
@@ -32,17 +35,24 @@ interface FieldShape {
   readonly default?: string
   /** With `default`: the encoded value in base64, unless it is large. An export shows it for an unwritten field. */
   readonly initial?: string
+  /** Like `initial`, in the wire form. Set if that differs, and for an instance of a value class. */
+  readonly wire?: string
 }
 
 /** Returns a class's shape (its name, version and fields), found by inspecting a newly constructed actor. */
 export function classShapeOf(definition: ActorDefinition): ClassShape {
   const state = crdtStateAdapterOf(definition)
+  const walk = { values: definition.values, seen: new Set<object>() }
   const fields = Object.entries(newActor(definition.actorClass)).flatMap(([path, value]) =>
     state === undefined
-      ? plainFields(path, value)
+      ? plainFields(path, value, walk, 1)
       : Object.assign({ path }, state.describeField?.(value, definition.values)),
   )
-  return { type: definition.type, version: definition.version, fields }
+  return { type: definition.type, version: definition.version, fields, ...valueNamesOf(definition) }
+}
+
+export function valueNamesOf({ values }: ActorDefinition): Pick<ClassShape, "values"> {
+  return values.isDeclared ? { values: [...values.byName.keys()].toSorted() } : {}
 }
 
 /**
@@ -104,6 +114,7 @@ export function isClassShapeArray(value: unknown): value is ReadonlyArray<ClassS
       (shape: Partial<ClassShape> | null) =>
         typeof shape?.type === "string" &&
         Number.isSafeInteger(shape.version) &&
+        Array.isArray(shape.values ?? []) &&
         Array.isArray(shape.fields) &&
         shape.fields.every((field: Partial<FieldShape> | null) => typeof field?.path === "string"),
     )
@@ -139,7 +150,19 @@ function checkVersioned(
       ...redefined(stored, next),
     ]
     if (changes.length > 0) throw changedFieldsError(next, changes)
+    checkValuesKept(
+      stored,
+      next,
+      `keep it in \`values\`. Or set the class's version to ${version + 1}, and add a migration that replaces each instance, which it receives as an OpaqueValue`,
+    )
   }
+}
+
+function checkValuesKept({ values = [] }: ClassShape, next: ClassShape, remedy: string): void {
+  const removed = values.find((name) => next.values?.includes(name) !== true)
+  if (removed === undefined) return
+  const problem = `that may hold instances of the value class ${removed}, but the code being started lacks that name in \`values\``
+  throw new WrongBuild(next.type, problem, remedy)
 }
 
 function changedFieldsError({ type, version }: ClassShape, changes: ReadonlyArray<string>): WrongBuild {
@@ -156,6 +179,12 @@ function changedFieldsError({ type, version }: ClassShape, changes: ReadonlyArra
  * concurrently and no migration runs, so a field name must keep its meaning.
  */
 function checkMerging(next: ClassShape, history: ReadonlyArray<ClassShape>): void {
+  for (const stored of history)
+    checkValuesKept(
+      stored,
+      next,
+      "keep it in `values`, because this mode runs no migrations. To be rid of it, move the actors to a new class with lockstep export and lockstep import",
+    )
   const changes = new Set(history.flatMap((stored) => redefined(stored, next)))
   if (changes.size > 0)
     throw new WrongBuild(
@@ -203,14 +232,31 @@ function redefined(stored: ClassShape, next: ClassShape): ReadonlyArray<string> 
  * report.
  */
 const PROPERTIES_MAX = 64
+const INITIAL_BYTES_MAX = 1024
 
-function plainFields(path: string, value: unknown): ReadonlyArray<FieldShape> {
+function plainFields(
+  path: string,
+  value: unknown,
+  walk: { readonly values: ValueClasses; readonly seen: Set<object> },
+  depth: number,
+): ReadonlyArray<FieldShape> {
   if (value === null || value === undefined) return [{ path }]
   if (typeof value !== "object") return [{ path, type: typeof value }]
+  const { values, seen } = walk
+  if (values.has(Object.getPrototypeOf(value))) {
+    const bytes = encode(value, path, values.wire)
+    const wire = depth === 1 && bytes.length <= INITIAL_BYTES_MAX && { wire: bytes.toString("base64") }
+    return [{ path, type: `${values.toOpaque(value).name} value`, ...wire }]
+  }
+  if (Buffer.isBuffer(value)) return [{ path, type: "Buffer" }]
   const type = Object.prototype.toString.call(value).slice("[object ".length, -1)
   const properties = type === "Object" ? Object.entries(value) : []
-  if (properties.length > PROPERTIES_MAX) return [{ path }]
-  return [{ path, type }, ...properties.flatMap(([name, inner]) => plainFields(`${path}.${name}`, inner))]
+  if (properties.length > PROPERTIES_MAX || seen.has(value) || depth >= NESTING_DEPTH_MAX) return [{ path }]
+  if (properties.length > 0) seen.add(value)
+  return [
+    { path, type },
+    ...properties.flatMap(([name, inner]) => plainFields(`${path}.${name}`, inner, walk, depth + 1)),
+  ]
 }
 
 /**

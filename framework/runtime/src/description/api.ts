@@ -48,6 +48,8 @@ export interface ApiClass {
    * do not say, so their classes count if the mode has messaging.
    */
   readonly messaging: boolean
+  /** The sorted names of the value classes. Absent if the class lacks the option `values`. */
+  readonly values?: ReadonlyArray<string>
   /** The commands and queries, in the order of the class's source. */
   readonly methods: ReadonlyArray<ApiMethod>
 }
@@ -74,6 +76,8 @@ export interface ApiMethod {
    * A caller without the class's code cannot run a transform, so it asks the replicas to do so.
    */
   readonly transforms?: ReadonlyArray<number>
+  /** The `values` of the method's class. */
+  readonly values?: ReadonlyArray<string>
   /** Present if the only parameter is an `HttpRequest`. The names of the headers are in lower case. */
   readonly request?: Required<HttpRequestOptions>
   /** The schema of the result's JSON form. `{}` if the method declares none. */

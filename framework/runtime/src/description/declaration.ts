@@ -1,4 +1,4 @@
-import { NO_VALUES } from "@lockstep/core"
+import { NO_VALUES, ValueClasses } from "@lockstep/core"
 import {
   type ActorDefinition,
   type ActorMethod,
@@ -21,6 +21,8 @@ export interface ActorDeclaration {
   readonly mode: Pick<ModeContract, "kind" | "rules">
   /** Whether the class has `messaging: true`. */
   readonly messaging: boolean
+  /** The names in the class's option `values`, if it has one. Callers pass and receive each as an `OpaqueValue`. */
+  readonly values?: ReadonlyArray<string>
   /** The commands and queries. */
   readonly methods: ReadonlyArray<{
     readonly name: string
@@ -88,7 +90,7 @@ export function declareActor<Instance extends object, ClassMode = unknown>(
     idempotencyKeys: "per-caller",
     expiresAfterMs: undefined,
     mayBeLegacy: false,
-    values: NO_VALUES,
+    values: declaration.values ? new ValueClasses([]) : NO_VALUES,
     migrations: new Map(),
     members: new Map(declaration.methods.map((method) => [method.name, memberOf(type, method)])),
     helpers: new Set(),
@@ -98,12 +100,20 @@ export function declareActor<Instance extends object, ClassMode = unknown>(
 }
 
 /** Returns the declaration of a class, without its group. */
-export function declarationOf({ name, version, mode, messaging, methods }: ApiClass): ActorDeclaration {
+export function declarationOf({
+  name,
+  version,
+  mode,
+  messaging,
+  values,
+  methods,
+}: ApiClass): ActorDeclaration {
   return {
     name,
     version,
     mode: { kind: mode.kind, rules: mode.rules },
     messaging,
+    ...(values && { values }),
     methods: methods.map((method) => ({
       name: method.name,
       kind: method.kind,
@@ -120,7 +130,7 @@ export function declarationOf({ name, version, mode, messaging, methods }: ApiCl
  * of Lockstep.
  */
 export function apiClassOf(
-  { name, version, mode, messaging, methods }: ClassDescription,
+  { name, version, mode, messaging, values, methods }: ClassDescription,
   group: string,
 ): ApiClass {
   return {
@@ -129,8 +139,10 @@ export function apiClassOf(
     version,
     mode: { ...mode, reads: modeFromRules(mode)?.traits.reads ?? mode.reads },
     messaging: messaging ?? "quorum" in (modeFromRules(mode)?.messaging ?? {}),
+    ...(values && { values }),
     methods: methods.map((method) => ({
       ...method,
+      ...(values && { values }),
       target: `${name}/${method.name}`,
       result: method.result ?? {},
     })),

@@ -7,12 +7,14 @@ import {
   requestOptionsOf,
   sourceParametersOf,
 } from "@lockstep/actor"
+import type { ValueClasses } from "@lockstep/core"
 import {
   type ClassContract,
   type ClassLocation,
   contractOf,
   type MethodContract,
 } from "@lockstep/replication"
+import { valueNamesOf } from "../classes/class-shape.ts"
 import { replicationModeOf } from "../classes/hosting.ts"
 import type { ApiMethod, ApiParameter } from "./api.ts"
 import { argumentSchemaOf, resultSchemaOf, schemaOfDesignType } from "./schema/convert.ts"
@@ -23,6 +25,7 @@ import { argumentSchemaOf, resultSchemaOf, schemaOfDesignType } from "./schema/c
  */
 export interface ClassDescription extends ClassContract {
   readonly messaging?: boolean
+  readonly values?: ReadonlyArray<string>
   readonly methods: ReadonlyArray<MethodContract & Partial<MethodDetails>>
 }
 
@@ -52,37 +55,44 @@ function describeClass(contract: ClassContract, definition?: ActorDefinition): C
     name: member.name,
     kind: member.kind,
     isAsynchronous: member.isAsynchronous,
-    ...detailsOf(member, definition.actorClass.prototype),
+    ...detailsOf(member, definition),
   }))
-  return { ...contract, messaging: definition.messaging, methods }
+  return { ...contract, messaging: definition.messaging, ...valueNamesOf(definition), methods }
 }
 
-function detailsOf(member: ActorMethod, prototype: object): MethodDetails {
+function detailsOf(
+  member: ActorMethod,
+  { actorClass: { prototype }, values }: ActorDefinition,
+): MethodDetails {
   const { allow, args, returns, name, workflow } = member
   const names = parameterNamesOf(member)
-  const schemas = args?.map(argumentSchemaOf)
+  const schemas = args?.map((one) => argumentSchemaOf(one, values))
   const request = requestOptionsOf(args?.[0])
   return {
     ...(allow && { allow: [...allow] }),
     parameters:
       schemas?.map(({ schema, isOptional }, i) => ({ name: names(i), schema, isOptional })) ??
-      untypedParametersOf(member, designOf(prototype, name, "design:paramtypes")),
+      untypedParametersOf(member, designOf(prototype, name, "design:paramtypes"), values),
     ...(schemas && {
       transforms: schemas.flatMap(({ needsWholeSchema }, i) => (needsWholeSchema ? [i] : [])),
     }),
     ...(request && { request }),
     result: returns
-      ? resultSchemaOf(returns)
-      : schemaOfDesignType(designOf(prototype, name, "design:returntype")),
+      ? resultSchemaOf(returns, values)
+      : schemaOfDesignType(designOf(prototype, name, "design:returntype"), values),
     ...(workflow && {
       result: { type: "string" },
-      workflow: { result: workflow.returns ? resultSchemaOf(workflow.returns) : {} },
+      workflow: { result: workflow.returns ? resultSchemaOf(workflow.returns, values) : {} },
     }),
   }
 }
 
 /** Describes the parameters of a method without `args`, whose last parameter may be the context. */
-function untypedParametersOf(member: ActorMethod, types: unknown): ReadonlyArray<ApiParameter> {
+function untypedParametersOf(
+  member: ActorMethod,
+  types: unknown,
+  values: ValueClasses,
+): ReadonlyArray<ApiParameter> {
   const { parameters, lastParameter, implementation } = member
   const [names, last] = [parameterNamesOf(member), sourceParametersOf(implementation)[parameters - 1]]
   const isUnclear = lastParameter === "either"
@@ -92,7 +102,7 @@ function untypedParametersOf(member: ActorMethod, types: unknown): ReadonlyArray
     lastParameter === "optional" || (isUnclear && !takesContext && /^(.{0,2}|_.*)$/.test(last?.name ?? ""))
   return Array.from({ length: takesContext ? parameters - 1 : parameters }, (_, i) => ({
     name: names(i),
-    schema: schemaOfDesignType(Array.isArray(types) ? types[i] : undefined),
+    schema: schemaOfDesignType(Array.isArray(types) ? types[i] : undefined, values),
     isOptional: mayTakeContext && i === parameters - 1,
   }))
 }

@@ -150,7 +150,7 @@ function tally(
 
 function withoutDetails(text: string): string {
   if (text === NO_CLASS) return text
-  const { name, version, mode, methods }: ClassDescription = JSON.parse(text)
+  const { name, version, mode, values, methods }: ClassDescription = JSON.parse(text)
   const plain = methods.map((one) => ({ name: one.name, kind: one.kind, isAsynchronous: one.isAsynchronous }))
-  return JSON.stringify({ name, version, mode, methods: plain })
+  return JSON.stringify({ name, version, mode, values, methods: plain })
 }

@@ -1,12 +1,13 @@
 import type { ApiMethod, ApiParameter, JsonSchema } from "../description/api.ts"
 import {
-  fromJson,
   InvalidJson,
   isJsonArray,
   isJsonObject,
   type Json,
+  type JsonDialect,
   nestedError,
   pathOf,
+  readJson,
 } from "../description/json.ts"
 import { isAny, isStrict } from "../description/schema/forms.ts"
 import type { Validator } from "../description/schema/validator.ts"
@@ -32,7 +33,7 @@ export async function argumentsFromJson(method: ApiMethod, body: Json | undefine
     const given = positionalOf(method, body === undefined ? [] : body)
     const args = (method.parameters ?? given.map(() => undefined)).map((parameter, i) => {
       try {
-        return argumentOf(parameter, given[i], validators[i])
+        return argumentOf(parameter, given[i], validators[i], method.values ? "values" : "plain")
       } catch (cause) {
         throw nestedError(cause, parameter?.name ?? `arg${i}`)
       }
@@ -87,12 +88,13 @@ function argumentOf(
   parameter: ApiParameter | undefined,
   json: Json | undefined,
   validate: Validator | undefined,
+  dialect: JsonDialect,
 ): unknown {
   if (json === undefined) {
     if (parameter?.isOptional === false) throw new InvalidJson({ path: "" }, "is missing")
     return undefined
   }
-  const value = fromJson(json) // first, because it limits the nesting
+  const value = readJson(json, dialect) // first, because it limits the nesting
   if (value !== undefined || parameter?.isOptional === false) validate?.(json)
   return value
 }

@@ -12,13 +12,18 @@ export {
   InvalidJson,
   isJsonArray,
   isJsonObject,
+  isOmitted,
   type Json,
+  type JsonDialect,
   parseJson,
+  readJson,
+  shownValueOf,
   stringifyJson,
   toJson,
   type ToJsonOptions,
 } from "../description/json.ts"
 export { alternativesOf, isCoercing, tagOf } from "../description/schema/forms.ts"
+export { treeOf, treesOf } from "../description/state-tree.ts"
 export { jsonFromText, textSchemaOf } from "../description/text.ts"
 export { argumentsFromJson } from "./arguments.ts"
 export { connectDynamic, type DynamicClient, type DynamicConnectOptions, UnknownTarget } from "./client.ts"

@@ -1,4 +1,5 @@
-import { decodeState, digest, encodeState, Unsupported, inheritsFromDate } from "@lockstep/core"
+import { decodeState, digest, encodeState, inheritsFromDate, OpaqueValue, Unsupported } from "@lockstep/core"
+import { treeOf } from "../description/state-tree.ts"
 import type { ActorSnapshot, FieldSnapshot } from "../reports/inspection.ts"
 
 /** The size with which a field counts besides its name and value. */
@@ -24,7 +25,7 @@ export function snapshotFields(
   for (const { name, value, bytes } of whole) {
     const valueBytesMax = Math.max(SHARE_BYTES_MIN, share - FIELD_OVERHEAD_BYTES - name.length)
     const isCut = bytes.length > valueBytesMax
-    const shown = isCut ? encodeField(beginningOf(value, valueBytesMax - 8)) : bytes
+    const shown = isCut ? encodeField(beginningOf(treeOf(value), valueBytesMax - 8)) : bytes
     room -= FIELD_OVERHEAD_BYTES + name.length + shown.length
     if (room < 0) break
     kept.push({ name, value: shown, ...(isCut && { wholeDigest: digest(bytes) }) })
@@ -64,6 +65,8 @@ function fairShareOf(sizes: ReadonlyArray<number>, total: number): number {
 function beginningOf(value: unknown, bytesMax: number): unknown {
   if (typeof value === "string") return value.slice(0, Math.floor(bytesMax / 3)).toWellFormed()
   if (value instanceof Uint8Array) return value.subarray(0, bytesMax)
+  if (value instanceof OpaqueValue)
+    return new OpaqueValue(value.name, beginningOf(value.data, Math.max(0, bytesMax - value.name.length - 8)))
   if (Array.isArray(value)) return firstEntriesOf(value.entries(), bytesMax).map(([, item]) => item)
   if (value instanceof Map) return new Map(firstEntriesOf(value, bytesMax))
   // A cut element would be another element.
@@ -91,6 +94,8 @@ function firstEntriesOf<Key>(
 
 function isCollection(value: unknown): value is object {
   return (
-    typeof value === "object" && value !== null && !(inheritsFromDate(value) || value instanceof Uint8Array)
+    typeof value === "object" &&
+    value !== null &&
+    !(inheritsFromDate(value) || value instanceof Uint8Array || value instanceof OpaqueValue)
   )
 }

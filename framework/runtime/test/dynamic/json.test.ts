@@ -1,3 +1,4 @@
+import { OpaqueValue, valueClass } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { fromJson, InvalidJson, parseJson, stringifyJson, toJson } from "../../src/description/json.ts"
@@ -13,6 +14,9 @@ describe("the JSON form", () => {
     [[undefined, Number.NaN], '[{"$undefined":true},{"$number":"NaN"}]'],
     [{ $set: 1 }, '{"$object":{"$set":1}}'],
     [{ $set: 1, b: 2 }, '{"$set":1,"b":2}'],
+    [new OpaqueValue("D", [-0]), '{"$value":["D",[{"$number":"-0"}]]}'],
+    [{ $value: ["D", 1] }, '{"$object":{"$value":["D",1]}}'],
+    [{ $value: 1 }, '{"$value":1}'],
     [{ $ref: 1 }, '{"$ref":1}'],
   ])("of %o is %s", (value, text) => {
     expect(JSON.stringify(toJson(value))).toBe(text)
@@ -28,7 +32,7 @@ describe("the JSON form", () => {
   })
 
   it("gives every value back through JSON text", () => {
-    const key = fc.oneof(fc.string(), fc.constantFrom("$map", "$object", "$undefined", "__proto__"))
+    const key = fc.oneof(fc.string(), fc.constantFrom("$map", "$object", "$value", "$undefined", "__proto__"))
     const values = [
       fc.bigInt(),
       fc.double(),
@@ -42,6 +46,11 @@ describe("the JSON form", () => {
         expect(fromJson(parseJson(stringifyJson(toJson(value, { exact: true }))))).toEqual(value)
       }),
     )
+  })
+
+  it("writes an instance of a declared class", () => {
+    valueClass(URL, { name: "Link", encode: ({ href }) => href, decode: (text) => new URL(text) })
+    expect(toJson([new URL("a:b")], { bare: true })).toEqual(["a:b"])
   })
 
   it("keeps __proto__ as a field", () => {

@@ -39,6 +39,21 @@ export const ODD_DATA: Readonly<Record<string, () => unknown>> = {
   values: () => [ZERO, Object.freeze(new Amount(5n))],
 }
 
+/** Data that a reader must not walk as a tree. */
+export const GRAPHS: Readonly<Record<string, () => unknown>> = {
+  "a cycle": () => {
+    const map = new Map<unknown, unknown>()
+    return map.set(map, [map, "x".repeat(2000)])
+  },
+  "billions of holes": () => Object.assign([], { 4e9: 1 }),
+  "a long chain": () => Array.from({ length: 6000 }).reduce((next) => ({ next }), null),
+  "exponential sharing": () => Array.from({ length: 60 }).reduce((inner) => [inner, inner], "x"),
+  "hidden methods": () =>
+    [[1], new Map([[1, 2]]), new Date(0)].map((one) =>
+      Object.assign(one, { map: 1, entries: 1, getTime: 1, constructor: 1 }),
+    ),
+}
+
 /** Values that are not data. */
 export const NOT_DATA: Readonly<Record<string, () => unknown>> = {
   "a function": () => Math.abs,

@@ -81,11 +81,14 @@ function pathOfClass(name: string, { classes }: Api): string {
   return isAmbiguous ? encodeURIComponent(name) : name
 }
 
-function describe({ groups }: Api, isOpen: boolean): string {
+function describe({ groups, classes }: Api, isOpen: boolean): string {
   const missing = groups.filter(({ problem }) => problem !== undefined).map(({ name }) => name)
   return [
     "Each actor has a class and a key, and is created on first use.",
     'A value that JSON lacks is an object with one key, such as `{"$bigint":"5"}`: `$bigint`, `$date`, `$map`, `$set`, `$bytes`, `$number` or `$undefined`.',
+    ...(classes.some(({ values }) => values)
+      ? ['An instance of a value class has its name and its data, such as `{"$value":["Decimal","1.5"]}`.']
+      : []),
     "An integer that a 64-bit float cannot hold exactly is refused, even where any value is allowed. Send it as a `$bigint` or a string.",
     "Every error is a problem (RFC 9457). Its `tookEffect` says whether the command changed the actor.",
     ...(isOpen ? ["This gateway asks for no token. The header `Lockstep-Caller` names the caller."] : []),

@@ -1,6 +1,6 @@
-import { decode } from "@lockstep/core"
+import { decode, digest as digestOf } from "@lockstep/core"
 import { type ActorSnapshot, decodeField } from "@lockstep/runtime"
-import { toJson } from "@lockstep/runtime/dynamic"
+import { toJson, treeOf } from "@lockstep/runtime/dynamic"
 import { compareNames } from "../../text/figures.ts"
 import { differenceOf, differencesAt, MISSING, pathOfField } from "./field-diff.ts"
 import type { ActorCopy, FieldDifference, JsonForm, StateComparison, UnreadCopy } from "./report.ts"
@@ -103,7 +103,7 @@ function differencesOf(copies: ReadonlyArray<ReplicaSnapshot>): ReadonlyArray<Fi
     ? "(fields that are not shown)"
     : present.length === 0
       ? "(reason)"
-      : "(results kept for idempotency keys)"
+      : "(results kept for idempotency keys) or (sharing between fields)"
   return differing(hidden, ({ digest }) => `digest ${digest.slice(0, 8)}`)
 }
 
@@ -116,14 +116,17 @@ function differencesInField(
     return field === undefined && lacksFields === true ? [] : [{ replica, field }]
   })
   const path = pathOfField("", name)
-  const sides = held.map(({ replica, field }) => ({ replica, value: field ? decodeField(field) : MISSING }))
+  const sides = held.map(({ replica, field }) => ({
+    replica,
+    value: field ? treeOf(decodeField(field)) : MISSING,
+  }))
   const isCut = held.some(({ field }) => field?.wholeDigest !== undefined)
   if (isCut && held.some(({ field }) => field === undefined)) return [differenceOf(path, sides)]
   const found = [...differencesAt(path, sides, { isCut })]
-  if (found.length > 0 || !isCut) return found
+  if (found.length > 0) return found
   const values = groupValues(
     held.map(({ replica, field }) => {
-      const identity = field?.wholeDigest ?? ""
+      const identity = (isCut ? field?.wholeDigest : field && digestOf(field.value)) ?? ""
       return {
         replica,
         identity,
@@ -131,13 +134,14 @@ function differencesInField(
       }
     }),
   )
-  return values.length > 1 ? [{ path: `${path} (beyond the part shown)`, values }] : []
+  const part = isCut ? "beyond the part shown" : "sharing, attributes or an omitted part"
+  return values.length > 1 ? [{ path: `${path} (${part})`, values }] : []
 }
 
 function copyOf(snapshot: ReplicaSnapshot): ActorCopy | UnreadCopy {
   const { replica, status, detail, position, version, bytes, truncated } = snapshot
   if (status === "unavailable") return { replica, status, detail: detail ?? "cannot show the actor" }
-  const fields = snapshot.fields.map((field) => [field.name, jsonFormOf(decodeField(field))])
+  const fields = snapshot.fields.map((field) => [field.name, jsonFormOf(treeOf(decodeField(field)))])
   return {
     replica,
     status,

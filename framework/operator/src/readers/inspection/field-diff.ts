@@ -1,8 +1,8 @@
-import { digest, encodeState } from "@lockstep/core"
+import { digest, encodeState, OpaqueValue } from "@lockstep/core"
 import type { FieldDifference } from "./report.ts"
 import { groupValues, textOfValue } from "./value-text.ts"
 
-/** One replica's value at a path. */
+/** One replica's value at a path, as a tree. */
 export interface Side {
   readonly replica: string
   readonly value: unknown
@@ -83,6 +83,7 @@ function identityOf(value: unknown): string {
 function kindOf(value: unknown): "array" | "map" | "set" | "object" | "scalar" {
   if (typeof value !== "object" || value === null || value instanceof Date || value instanceof Uint8Array)
     return "scalar"
+  if (value instanceof OpaqueValue) return "scalar"
   if (Array.isArray(value)) return "array"
   return value instanceof Map ? "map" : value instanceof Set ? "set" : "object"
 }

@@ -1,4 +1,5 @@
 import { type ActorMethod, requestOptionsOf } from "@lockstep/actor"
+import { NO_VALUES, type ValueClasses } from "@lockstep/core"
 import type { JsonSchema } from "../api.ts"
 import { type EffectNode, fromEffect } from "./effect.ts"
 import * as forms from "./forms.ts"
@@ -19,8 +20,8 @@ export interface ArgumentSchema {
  * Describes the input of an argument's schema. A typed client runs the schema and sends its output. Any other
  * caller sends the input, and asks the replicas to run the schema if they could not check the value otherwise.
  */
-export function argumentSchemaOf(standard: StandardSchema): ArgumentSchema {
-  const walk = new SchemaWalk("argument")
+export function argumentSchemaOf(standard: StandardSchema, values: ValueClasses = NO_VALUES): ArgumentSchema {
+  const walk = new SchemaWalk("argument", values)
   const schema = convert(standard, walk)
   // Replicas cannot wait for a transform, and the method must not receive a value that has missed it.
   if (walk.hasTransform && walk.isAsynchronous)
@@ -34,14 +35,14 @@ export function argumentSchemaOf(standard: StandardSchema): ArgumentSchema {
 }
 
 /** Describes the input of a `returns` schema, which is the result as replicas send it. */
-export function resultSchemaOf(standard: StandardSchema): JsonSchema {
-  const walk = new SchemaWalk("result")
+export function resultSchemaOf(standard: StandardSchema, values: ValueClasses = NO_VALUES): JsonSchema {
+  const walk = new SchemaWalk("result", values)
   return walk.finish(convert(standard, walk))
 }
 
 /** Describes a type that the compiler has recorded in decorator metadata. */
-export function schemaOfDesignType(type: unknown): JsonSchema {
-  return (typeof type === "function" && DESIGN_TYPES.get(type)) || forms.ANY
+export function schemaOfDesignType(type: unknown, values: ValueClasses): JsonSchema {
+  return (typeof type === "function" && DESIGN_TYPES.get(type)) || forms.instanceOf(type, values) || forms.ANY
 }
 
 function convert(standard: StandardSchema, walk: SchemaWalk): JsonSchema {

@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from "node:util"
+import type { ValueClasses } from "@lockstep/core"
 import type { JsonSchema } from "../api.ts"
 import {
   BASE64_PATTERN,
@@ -34,6 +35,19 @@ export function setOf(items: JsonSchema): JsonSchema {
 
 export function mapOf(key: JsonSchema, value: JsonSchema): JsonSchema {
   return tagged("$map", { type: "array", items: tupleOf([key, value], { required: 2 }) })
+}
+
+/** Describes the instances of a value class and of its declared subclasses. Returns undefined for any other class. */
+export function instanceOf(type: unknown, values: ValueClasses): JsonSchema | undefined {
+  if (typeof type !== "function" || !values.has(type.prototype ?? null)) return undefined
+  const declared = [...values.byName.values()].filter(
+    ({ prototype }) => prototype === type.prototype || prototype instanceof type,
+  )
+  return anyOf(declared.map(({ name }) => valueNamed(name)))
+}
+
+function valueNamed(name: string): JsonSchema {
+  return { ...tagged("$value", tupleOf([literalsOf([name]), ANY], { required: 2 })), "x-value": name }
 }
 
 export function tupleOf(

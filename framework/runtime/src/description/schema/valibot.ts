@@ -24,7 +24,12 @@ export interface ValibotNode extends Readonly<Record<"wrapped" | "item" | "key" 
 export function fromValibot(node: ValibotNode, walk: SchemaWalk): JsonSchema {
   return walk.visit(node, () => {
     if (node.async === true) walk.isAsynchronous = true
-    const schema = pipeOf(node, walk) ?? containerOf(node, walk) ?? wrapperOf(node, walk) ?? leafOf(node)
+    const schema =
+      pipeOf(node, walk) ??
+      containerOf(node, walk) ??
+      wrapperOf(node, walk) ??
+      forms.instanceOf(node.class, walk.values) ??
+      leafOf(node)
     return node.fallback === undefined ? schema : walk.withFallback(schema)
   })
 }

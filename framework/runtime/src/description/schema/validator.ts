@@ -136,13 +136,18 @@ function progressOf(error: ErrorObject): number {
 
 /** Whether the value is of another kind altogether. */
 function isShapeError({ keyword, parentSchema = {} }: ErrorObject): boolean {
-  return ["type", "enum", "anyOf"].includes(keyword) || tagOf(parentSchema) !== undefined
+  return (
+    ["type", "enum", "anyOf"].includes(keyword) ||
+    tagOf(parentSchema) !== undefined ||
+    "x-value" in parentSchema
+  )
 }
 
 function expectationOf(schema: JsonSchema): string {
-  const [members, { enum: values, type }] = [alternativesOf(schema), schema]
+  const [members, { enum: values, type, "x-value": name }] = [alternativesOf(schema), schema]
   if (members !== undefined) return [...new Set(members.map(expectationOf))].join(", or ")
   if (isJsonArray(values)) return values.map((value) => JSON.stringify(value)).join(" or ")
+  if (typeof name === "string") return `an instance of ${name}, written {"$value":["${name}",…]}`
   if (typeof type !== "string") return "a value that matches the schema"
   return (
     EXAMPLES.get(tagOf(schema)) ?? (type === "null" ? type : `${/^[aeiou]/.test(type) ? "an" : "a"} ${type}`)

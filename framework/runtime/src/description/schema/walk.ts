@@ -1,3 +1,4 @@
+import type { ValueClasses } from "@lockstep/core"
 import type { JsonSchema } from "../api.ts"
 import { ANY, coercing, optional } from "./forms.ts"
 
@@ -10,6 +11,7 @@ export class SchemaWalk {
   isAsynchronous = false
   /** The default for an object's undeclared fields. */
   others: "closed" | "open"
+  readonly values: ValueClasses
   readonly #subject: "argument" | "result"
   readonly #definitions: Record<string, JsonSchema> = {}
   /** The nodes under conversion, each with its name in `$defs` once it has turned out to be recursive. */
@@ -17,7 +19,8 @@ export class SchemaWalk {
   #nodes = 0
   #names = 0
 
-  constructor(subject: "argument" | "result") {
+  constructor(subject: "argument" | "result", values: ValueClasses) {
+    this.values = values
     this.#subject = subject
     this.others = subject === "argument" ? "closed" : "open"
   }

@@ -61,7 +61,11 @@ export function fromZod(schema: ZodSchema, walk: SchemaWalk): JsonSchema {
       if (check === "overwrite") walk.noteTransform()
       walk.noteCallback(fn)
     }
-    const converted = containerOf(schema, walk) ?? wrapperOf(schema, walk) ?? leafOf(schema)
+    const converted =
+      containerOf(schema, walk) ??
+      wrapperOf(schema, walk) ??
+      forms.instanceOf(schema._zod.bag.Class, walk.values) ??
+      leafOf(schema)
     return forms.described(coerces(schema) ? forms.coercing(converted) : converted, schema.description)
   })
 }
