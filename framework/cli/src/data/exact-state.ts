@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from "node:util"
-import { encodeState, LEGACY_FORM, OpaqueValue, Unsupported } from "@lockstep/core"
+import { encodeState, isLegacyState, OpaqueValue } from "@lockstep/core"
 import { stringifyJson } from "@lockstep/runtime/dynamic"
 import { BadValue, type Fields, fieldsOfJson, type JsonFields, jsonOfFields } from "./value.ts"
 
@@ -10,8 +10,8 @@ import { BadValue, type Fields, fieldsOfJson, type JsonFields, jsonOfFields } fr
 export function annotationsOf(fields: Fields, json: JsonFields): { values?: true; exact?: string } {
   if (Object.values(fields).every((value) => typeof value !== "object" || value === null)) return {}
   const state = encodeState(fields)
-  if (!givesState(state, {}, json)) return { exact: state.toString("base64") }
-  return isLegacyState(fields, state) ? {} : { values: true }
+  if (isLegacyState(state)) return {}
+  return givesState(state, {}, json) ? { values: true } : { exact: state.toString("base64") }
 }
 
 /** Returns the fields that `json` lists, where those without a change are the originals. Throws {@link BadValue}. */
@@ -33,16 +33,6 @@ export function withJsonChanges(original: Fields, json: JsonFields, remedy: stri
     )
   })
   return Object.fromEntries(entries)
-}
-
-/** Whether every version of Lockstep reads `state`, the encoding of these fields. */
-export function isLegacyState(fields: Fields, state: Buffer): boolean {
-  try {
-    return state.equals(encodeState(fields, LEGACY_FORM))
-  } catch (cause) {
-    if (cause instanceof Unsupported) return false
-    throw cause
-  }
 }
 
 function givesState(state: Buffer, others: Fields, json: JsonFields): boolean {

@@ -1,10 +1,9 @@
 import { checkActorKey, OPERATOR_STATE_BYTES_MAX, type OperatorCall } from "@lockstep/actor"
-import { ActorError, encode, encodeState, InvalidArgument, Unsupported } from "@lockstep/core"
+import { ActorError, encode, encodeState, InvalidArgument, isLegacyState, Unsupported } from "@lockstep/core"
 import { Failure, formatBytes, formatCount, formatCountOf } from "@lockstep/operator/text"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { missingClassText } from "./class-fields.ts"
-import { isLegacyState } from "./exact-state.ts"
 import { readRows } from "./input.ts"
 import { inputNameOf, type InputOptions, type InputRow, unreadable } from "./input-row.ts"
 import { type LiveClass, type LiveProject, problemOfRefusal } from "./live-project.ts"
@@ -101,7 +100,7 @@ export class RowCheck {
       throw new BadValue(
         `the fields take ${formatBytes(state.length)}, but the limit is ${formatBytes(OPERATOR_STATE_BYTES_MAX)}`,
       )
-    const isLegacy = isLegacyState(fields, state)
+    const isLegacy = isLegacyState(state)
     if (declared.merges && !isLegacy) checkTrees(fields)
     if (isUnchecked || declared.merges || !isLegacy) {
       const answer = target.send(key, encode(["check", state, version] satisfies OperatorCall))

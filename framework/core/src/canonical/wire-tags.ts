@@ -1,4 +1,4 @@
-import { type ByteReader, Malformed } from "../bytes.ts"
+import { ByteReader, Malformed } from "../bytes.ts"
 import { ValueTag } from "./format.ts"
 
 /**
@@ -22,6 +22,16 @@ export function wireTagsIn(reader: ByteReader): WireTags {
     if (cause instanceof Malformed) return "none"
     throw cause
   }
+}
+
+/** Whether Lockstep 0.2.0 reads this well-formed state, which is then an ordinary tree. */
+export function isLegacyState(state: Uint8Array): boolean {
+  for (const reader = new ByteReader(state); reader.remaining > 0;) {
+    const tag = reader.byte()
+    if (tag > ValueTag.Set) return false
+    skipOperand(reader, tag)
+  }
+  return true
 }
 
 /** The operand of a container is its count. Its items follow with their own tags. */
