@@ -35,7 +35,14 @@ const url = valueClass(URL, { name: "URL", encode: ({ href }) => href, decode: (
 const [NEW, OLD] = [`c${CLIENT_CAPABILITY_MARKS}_0`, "crqhm0_0"]
 const [UNSORTED, LINK] = [{ z: 1, a: 2 }, new OpaqueValue("URL", "a:b")]
 const routes = { own: GroupName("own"), groupOf: ({ group = "own" }: { group?: string }) => GroupName(group) }
+let failure: Error | undefined
 let script: (context: ActorContext, self: Base) => unknown
+
+/** Makes a check the deepest point of its call, so that the stack runs out there. */
+function descend(depth: number): boolean {
+  if (failure !== undefined) throw failure
+  return depth === 0 || descend(depth - 1)
+}
 
 class Base {
   calls = 0
@@ -60,10 +67,16 @@ class Base {
     return script(context, this)
   }
 
-  @Command({ args: [z.object({ lines: z.array(z.object({ id: z.number() })) })] })
+  @Command({ args: [z.object({ lines: z.array(z.object({ id: z.number().refine(() => descend(200)) })) })] })
   zod(_order: { lines: Array<{ id: number }> }): void {}
 
-  @Command({ args: [Schema.toStandardSchemaV1(Schema.Struct({ ids: Schema.Array(Schema.Number) }))] })
+  @Command({
+    args: [
+      Schema.toStandardSchemaV1(
+        Schema.Struct({ ids: Schema.Array(Schema.Number.check(Schema.makeFilter(() => descend(200)))) }),
+      ),
+    ],
+  })
   effect(_order: { readonly ids: ReadonlyArray<number> }): void {}
 }
 
@@ -228,11 +241,21 @@ describe("a stack overflow undoes its call", () => {
     ["a Zod schema", (context) => context.send(Plain, "b").zod({ lines: [{ id: 1 }] })],
     ["an Effect schema", (context) => context.send(Plain, "b").effect({ ids: [1] })],
   ])("inside %s", (_, act) => {
+    // An earlier mistake makes the engine compile the code that reports one, which needs much stack.
+    script = (context) => act(context)
+    failure = new TypeError("a broken check")
+    run(Linked)
+    failure = undefined
     script = (context, self) => {
       act(context)
       return script(context, self)
     }
-    for (let i = 0; i < 2; i++) expect(run(Linked).outcome).toMatchObject(UNDONE)
+    const recurse = script
+    // The arguments fill most of the stack, which shortens the recursion.
+    script = (context, self) =>
+      Reflect.apply(() => (script = recurse)(context, self), undefined, { length: 110_000 })
+    expect(run(Linked).outcome).toMatchObject(UNDONE)
+    expect(script).toBe(recurse)
   })
 
   it("inside an error's data", async () => {
