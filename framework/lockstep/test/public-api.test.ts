@@ -44,6 +44,7 @@ const VALUES = {
     "NotEnoughReplicas",
     "ORMap",
     "ORSet",
+    "OpaqueValue",
     "OutcomeUnknown",
     "Overloaded",
     "PNCounter",
@@ -87,6 +88,7 @@ const VALUES = {
     "stateMachine",
     "truncateLogs",
     "upgradeSchema",
+    "valueClass",
   ],
   "lockstep/admin": [
     "HandOverUnfinished",

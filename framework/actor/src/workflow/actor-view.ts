@@ -1,6 +1,7 @@
 import { decodeState, encodeState, type ValueForm } from "@lockstep/core"
 import type { ActorDefinition } from "../actor-class.ts"
 import { descriptorOf } from "../method-metadata.ts"
+import { rethrowOverflow } from "../values.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -139,7 +140,8 @@ export class FieldSnapshot {
   #encode(name: string): Buffer | undefined {
     try {
       return encodeState({ [name]: Reflect.get(this.#object, name) }, this.#form)
-    } catch {
+    } catch (cause) {
+      rethrowOverflow(cause, this.#form)
       return undefined // the field is not data
     }
   }

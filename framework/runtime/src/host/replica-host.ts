@@ -98,9 +98,8 @@ export class ReplicaHost {
 
   constructor(started: ReplicaSetup) {
     const { connection, group, replica, partition, definitions, options, build, times } = started
-    const place = { group: group.group, partition, replica }
+    const place = (this.#place = { group: group.group, partition, replica })
     this.#connection = connection
-    this.#place = place
     this.#times = times
     this.#disk = started.disk
     this.#ahead = started.ahead

@@ -1,4 +1,4 @@
-import { type Action, RUN_CANCEL_METHOD, RUN_STATUS_METHOD } from "@lockstep/actor"
+import { type Action, RUN_CANCEL_METHOD, RUN_STATUS_METHOD, VALUES_METHOD } from "@lockstep/actor"
 import {
   type StoredBatchResult,
   type Batch,
@@ -155,6 +155,7 @@ export class OutcomeComparator {
       )
       // A run's status is no result of the application, and shows the durations that a new build may change.
       if (name.member === RUN_STATUS_METHOD.name || name.member === RUN_CANCEL_METHOD.name) continue
+      if (name.member === VALUES_METHOD.name) continue
       const actions = differingActionsOf(both?.voted.get(index), both?.own.get(index))
       this.#compareCall({ seq, ...name, key }, { voted, own: mine }, actions)
     }
