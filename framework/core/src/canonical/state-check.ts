@@ -1,3 +1,4 @@
+import { lookUpGetter } from "./dense-array.ts"
 import { Attribute, attributesOf, RESERVED_FIELD, ValueTag } from "./format.ts"
 import { DATE_PROTOTYPE } from "./prototypes.ts"
 import { isScalar, kindOf, OVER_BUDGET, StateWalk } from "./state-encoder.ts"
@@ -121,12 +122,6 @@ function isOrdinaryObject(value: object): boolean {
   if (isMap) for (const item of collection.values()) if (!isOrdinary(item)) return false
   return true
 }
-
-/** For an index, this is four times as fast as a descriptor. */
-const lookUpGetter: (this: object, index: number) => unknown = Reflect.get(
-  Object.prototype,
-  "__lookupGetter__",
-)
 
 function hasOrdinaryItem(array: ReadonlyArray<unknown>, index: number): boolean {
   if (lookUpGetter.call(array, index) !== undefined) return false

@@ -1,3 +1,4 @@
+import { ordinaryItemsOf } from "./dense-array.ts"
 import { Attribute, attributesOf, ValueTag } from "./format.ts"
 import { propertyNamesOfDate } from "./prototypes.ts"
 import { emptyOf, type Fields } from "./state-decoder.ts"
@@ -34,6 +35,11 @@ export function copyBuiltInFields(
       size += copy.length / BYTES_PER_VALUE
       continue
     }
+    const items = Array.isArray(original) && Array.isArray(copy) ? ordinaryItemsOf(original) : undefined
+    if (items !== undefined) {
+      for (const item of items) (copy as Array<unknown>).push(copyOf(item)) // just checked
+      continue
+    }
     if (copy instanceof Map)
       Map.prototype.forEach.call(original, (item, key) => copy.set(copyOf(key), copyOf(item)))
     if (copy instanceof Set) Set.prototype.forEach.call(original, (item) => copy.add(copyOf(item)))
@@ -49,7 +55,7 @@ export function copyBuiltInFields(
     if (!isData || Object.getOwnPropertySymbols(original).length > 0) return undefined
     if (!Object.isExtensible(original)) Object.preventExtensions(copy)
   }
-  return { fields, size }
+  return isData ? { fields, size } : undefined
 }
 
 /** Returns a copy of an object without its entries and properties. */

@@ -1,5 +1,6 @@
 import { ByteReader, ByteWriter } from "../bytes.ts"
 import { readValue } from "./decoder.ts"
+import { ordinaryItemsOf } from "./dense-array.ts"
 import { type EncoderState, writeString, writeValue } from "./encoder.ts"
 import {
   Attribute,
@@ -171,9 +172,10 @@ export class StateWalk implements StateReport {
   }
 
   #container(kind: number, value: object, hasNoPrototype: boolean, depth: number): void {
-    const writer = this.#writer
     const length = Array.isArray(value) ? value.length : 0
     if (length > this.budget) throw OVER_BUDGET
+    const items = Array.isArray(value) && depth < NESTING_DEPTH_MAX ? ordinaryItemsOf(value) : undefined
+    if (items !== undefined) return this.#ordinary(kind, undefined, items, depth)
     const own = kind === ValueTag.Date ? propertyNamesOfDate(value) : Object.getOwnPropertyNames(value)
     const properties = this.#propertiesOf(value, own, kind, depth)
     const { names, values, attributes } = properties
@@ -183,14 +185,26 @@ export class StateWalk implements StateReport {
       (hasNoPrototype ? GeneralFlag.NoPrototype : 0)
     if (flags !== 0 || attributes !== undefined || !hasOrdinaryNames(kind, value, names))
       return this.#general(kind, flags, value, properties, depth)
+    if (kind === ValueTag.Object) return this.#ordinary(kind, names, values, depth)
+    if (kind === ValueTag.Array) return this.#ordinary(kind, undefined, values.slice(0, length), depth)
+    this.#writer?.byte(kind)
+    this.#contents(kind, value, depth)
+  }
+
+  /** Visits a plain object, or an array if there are no names. */
+  #ordinary(
+    kind: number,
+    names: Properties["names"] | undefined,
+    values: Properties["values"],
+    depth: number,
+  ): void {
+    const writer = this.#writer
     writer?.byte(kind)
-    if (kind !== ValueTag.Object && kind !== ValueTag.Array) return this.#contents(kind, value, depth)
-    const count = kind === ValueTag.Array ? length : names.length
-    writer?.varint(count)
-    for (let i = 0; i < count; i++) {
-      const name = names[i] as string // the index is in bounds
-      if (writer !== undefined && kind === ValueTag.Object) writeString(writer, name)
-      this.#item(kind, name, values[i], depth)
+    writer?.varint(values.length)
+    for (let i = 0; i < values.length; i++) {
+      const name = names?.[i]
+      if (writer !== undefined && name !== undefined) writeString(writer, name)
+      this.#item(kind, name ?? i, values[i], depth)
     }
   }
 

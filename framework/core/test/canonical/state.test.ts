@@ -63,6 +63,20 @@ describe("data in a field", () => {
     }
   })
 
+  it.each(["0", "9", "19", "length", "extra"])(
+    "keeps each attribute of %s in a long array, and is unchanged itself",
+    (key) => {
+      for (let bits = 0; bits < 8; bits++) {
+        const [writable, enumerable, configurable] = [(bits & 1) > 0, (bits & 2) > 0, (bits & 4) > 0]
+        const fields = { list: [...zeros(20).keys()] }
+        Reflect.defineProperty(fields.list, key, { value: 20, writable, enumerable, configurable })
+        const before = describeGraph(fields)
+        const copy = Reflect.get(copyState(fields, values.wire), "fields")
+        expect([reload(fields), copy, fields].map(describeGraph)).toEqual([before, before, before])
+      }
+    },
+  )
+
   it("may be deeper than the stack, and have four billion holes", () => {
     const fields = {
       chain: zeros(20_000).reduce<object>((next) => ({ next }), {}),
@@ -115,6 +129,12 @@ describe("anything else in a field", () => {
     const salvaged = reload(fields, { accepts: "losses" })
     expect(salvaged).toEqual({ before: 1, lines: [2, expect.anything(), 3], after: 4 })
     expect(check(salvaged)).toBeUndefined()
+  })
+
+  it.each(["get", "set", "value"])("is found in a long array without running it: %s", (part) => {
+    let calls = 0
+    const list = Object.defineProperty(zeros(20), 7, { [part]: () => ++calls })
+    expect([copyState({ list }, values.wire), calls]).toMatchObject([{ path: "state.list[7]" }, 0])
   })
 
   it("keeps its entries and data properties in a salvage, and its place as a key", () => {
