@@ -106,7 +106,10 @@ export class Admission {
     answers: IdempotencyCache | undefined,
     origin: CallOrigin,
   ): Refusal | Uint8Array | undefined {
-    if (actor instanceof FrozenActor) return new Refusal("StateUnsupported", actor.reason)
+    if (actor instanceof FrozenActor) {
+      const isErased = method.rules.keepsValues && actor.error === undefined
+      return new Refusal("StateUnsupported", isErased ? `${ERASED}: ${actor.reason}` : actor.reason)
+    }
     if (!Array.isArray(sent)) {
       if (!this.#options.supportsKeys) return new Refusal("InvalidArgument", NO_KEYS)
       // A refusal says that nothing was executed, so neither a backlog nor a stricter schema may refuse a repetition.
@@ -207,6 +210,9 @@ class SchemaSite implements UserCodeSite {
     this.#problem = validateArgumentsAtReplica(member, args, rules)
   }
 }
+
+const ERASED =
+  "an earlier version of Lockstep has erased this actor, and `lockstep rescue` may rebuild it. The cause was"
 
 const NO_KEYS =
   "idempotency keys are not supported in this mode, because several replicas may execute commands concurrently. Omit the key"

@@ -236,6 +236,12 @@ describe("an actor that has run under execution rules 4", () => {
     expect(send("last", [])).toEqual(returned([1, "object", false]))
   })
 
+  it("names the remedy if those rules have erased it", () => {
+    const { send, reload } = upgraded("store", ["hole", 0])
+    reload()
+    expect(send("last", [])).toMatchObject({ detail: expect.stringMatching(/lockstep rescue.*is a hole/) })
+  })
+
   it("serves calls although it has a field with the reserved name", () => {
     const { send, reload } = upgraded("patch", [{ "lockstep/answers": 1 }])
     reload()

@@ -16,9 +16,10 @@ export const actors = [{ name: "Old" }, { name: "New", values: [] }].map((option
     balance = 0
     notes = []
     add(cents) { return (this.balance += cents) }
+    skip() { this.notes[3] = "closed" }
     note() { this.notes = [new (class Fee { cents = 3 })(), ...Array(300).fill(0)] }
   }
-  for (const name of ["add", "note"]) l.Command()(Account.prototype, name, Object.getOwnPropertyDescriptor(Account.prototype, name))
+  for (const name of ["add", "note", "skip"]) l.Command()(Account.prototype, name, Object.getOwnPropertyDescriptor(Account.prototype, name))
   l.Replicated({ ...options, version: 1, mode })(Account)
   return Account
 })`
@@ -82,4 +83,9 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   await bank.succeed("import", "--overwrite", "rescued.jsonl")
   expect([await add("Old", 1), await add("New", 1)]).toEqual([121, 101])
   expect(await bank.succeed("rescue")).toBe("")
+
+  // A hole needs the present rules.
+  await client.call("Old", "bob", "skip", [])
+  bank.project.write("hole.jsonl", (await bank.succeed("rescue")).replace('"Old"', '"New"'))
+  expect(await bank.succeed("import", "hole.jsonl")).toContain("1 created")
 }, 400_000)

@@ -246,6 +246,7 @@ const TYPES = {
     "TruncateOptions",
     "TruncatedLog",
     "UpgradeOptions",
+    "ValueClass",
     "WatchdogSettings",
   ],
   develop: ["DevelopedSites", "Development", "DevelopOptions", "Server"],

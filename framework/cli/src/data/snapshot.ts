@@ -153,7 +153,7 @@ export class Snapshot implements AsyncDisposable {
     if (isDeletedRow(row) || isTombstone(row)) return undefined
     const contents = rowContentsOf(row)
     if ("fields" in contents) return { type, key, version: contents.version, fields: contents.fields }
-    this.#warn(`left out of ${type}, because the state could not be stored`, key)
+    this.#warn(`left out of ${type}, because the state could not be stored (see lockstep rescue)`, key)
     return undefined
   }
 

@@ -1,5 +1,6 @@
 import { resolve } from "node:path"
 import { type ActorClass, defineActor, rowContentsOf } from "@lockstep/actor"
+import { invariant } from "@lockstep/core"
 import {
   downloadLatestSnapshot,
   erasedActorsIn,
@@ -12,6 +13,7 @@ import type { Erasure } from "@lockstep/replication"
 import type { SnapshotRecord } from "@lockstep/runtime"
 import { stringifyJson } from "@lockstep/runtime/dynamic"
 import { readArchive } from "../backup/archive.ts"
+import { annotationsOf } from "../data/exact-state.ts"
 import { writeOutput } from "../data/output.ts"
 import { jsonOfFields } from "../data/value.ts"
 import { Deployment } from "../deployment/deployment.ts"
@@ -102,8 +104,11 @@ async function* snapshotIn(archive: string, { log }: SurveyedPartition): AsyncGe
 /** Writes the actor's line, and returns what the operator should know of it. */
 async function write({ type, key, row, seq, loss, isSameBuild }: Erasure): Promise<string> {
   const { version, ...contents } = rowContentsOf(row)
-  const state = "fields" in contents ? jsonOfFields(contents.fields) : undefined
-  await writeOutput(`${stringifyJson({ class: type, key, version, state, unchecked: true })}\n`)
+  invariant("fields" in contents, "a salvaged row has fields")
+  const state = jsonOfFields(contents.fields)
+  await writeOutput(
+    `${stringifyJson({ class: type, key, version, state, unchecked: true, ...annotationsOf(contents.fields, state) })}\n`,
+  )
   return [
     seq === undefined ? "will be erased by the next checkpoint." : `was erased at entry ${seq}.`,
     loss && `Check ${loss}, which was not data.`,
