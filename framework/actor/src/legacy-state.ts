@@ -37,7 +37,9 @@ export type Repair = (definition: ActorDefinition, resident: ResidentActor) => o
 /** Returns a {@link repairOrErase} for an operator's replay, which salvages each actor before it is erased. */
 export function repairOrRescue(onErased: (actor: ErasedActor) => void): Repair {
   return (definition, resident) => {
-    let kept: object = new FrozenActor("a getter or a proxy in its state throws")
+    let kept: object = new FrozenActor(
+      "a getter or a proxy in its state throws, which stops the partition instead",
+    )
     try {
       kept = repairOrErase(definition, resident)
     } catch {

@@ -31,7 +31,7 @@ export async function checkStoredValues(
           remedy: "deploy a new version of the class with `values: []` (docs/operating/erased-actors.md)",
         })
   const remedy =
-    "stop lockstep truncate, do not compact, and run lockstep rescue (docs/operating/erased-actors.md)"
+    "stop lockstep truncate, do not compact, and run lockstep rescue (docs/operating/erased-actors.md). After the import, the next checkpoint or backup ends this warning"
   let isComplete = false
   const untilMs = performance.now() + SEARCH_MS_MAX
   const search = async (): Promise<void> => {

@@ -110,7 +110,7 @@ async function write({ type, key, row, seq, loss, isSameBuild }: Erasure): Promi
     `${stringifyJson({ class: type, key, version, state, unchecked: true, ...annotationsOf(contents.fields, state) })}\n`,
   )
   return [
-    seq === undefined ? "will be erased by the next checkpoint." : `was erased at entry ${seq}.`,
+    seq === undefined ? "cannot be stored by the next checkpoint." : `was erased at entry ${seq}.`,
     loss && `Check ${loss}, which was not data.`,
     !isSameBuild && "Check all its fields, because the group ran other code than this replay.",
   ]

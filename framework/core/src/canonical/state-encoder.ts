@@ -235,10 +235,30 @@ export class StateWalk implements StateReport {
     const keys: Array<unknown> = [...prototype.keys.call(value)]
     const items: Array<unknown> | undefined =
       kind === ValueTag.Map ? [...prototype.values.call(value)] : undefined
+    if (this.#values.byName.size > 0) this.#keepApart(keys, depth)
     this.#writer?.varint(keys.length)
     for (let i = 0; i < keys.length; i++) {
       this.#item(ValueTag.Set, undefined, keys[i], depth)
       if (items !== undefined) this.#item(kind, keys[i], items[i], depth)
+    }
+  }
+
+  /** A `decode` that returns constants would merge two equal keys. The salvage of the second is its name and its data. */
+  #keepApart(keys: Array<unknown>, depth: number): void {
+    const seen = new Set<string>()
+    for (const [i, key] of keys.entries()) {
+      if (
+        typeof key !== "object" ||
+        key === null ||
+        isProxy(key) ||
+        !this.#values.has(Object.getPrototypeOf(key))
+      )
+        continue
+      const bytes = provenBytesOf(key, this.#values)
+      if (bytes instanceof Unsupported || seen.size < seen.add(bytes).size) continue
+      if (valueOf(bytes, this.#values) !== valueOf(bytes, this.#values)) continue
+      this.#lose(depth, "has two equal values as keys, which `decode` would make one: use strings as keys")
+      keys[i] = Object.assign({}, this.#values.toOpaque(key))
     }
   }
 
@@ -393,13 +413,17 @@ function shallowCopyOf(proxy: object): object {
   return Object.isExtensible(proxy) ? copy : Object.preventExtensions(copy)
 }
 
+function valueOf(bytes: string, { wire }: ValueClasses): unknown {
+  return readValue(new ByteReader(Buffer.from(bytes, "latin1")), wire, 0)
+}
+
 const scratch = new ByteWriter(256)
 
 /**
  * Returns the bytes of a declared value as Latin-1 text, if they decode to a value with the same bytes. It encodes each
  * time, so the verdict on a value that has changed does not depend on when its actor was loaded.
  */
-export function provenBytesOf(value: object, values: ValueClasses): string | Unsupported {
+function provenBytesOf(value: object, values: ValueClasses): string | Unsupported {
   const writing: EncoderState = { form: values.wire, state: undefined, kinds: [], keys: [] }
   const bytesOf = (one: unknown): string => {
     scratch.reset()
@@ -409,7 +433,7 @@ export function provenBytesOf(value: object, values: ValueClasses): string | Uns
   try {
     const bytes = bytesOf(value)
     if (values.proofs.get(value) === bytes) return bytes
-    const decoded = readValue(new ByteReader(Buffer.from(bytes, "latin1")), values.wire, 0)
+    const decoded = valueOf(bytes, values)
     if (Object.getPrototypeOf(decoded) !== Object.getPrototypeOf(value) || bytesOf(decoded) !== bytes)
       return new Unsupported(
         "",

@@ -62,6 +62,7 @@ export function instanceReasonOf(prototype: object | null): string {
   const name = classNameOf(prototype)
   if (name === undefined)
     return "is an object with a prototype of its own, as after an assignment to the key __proto__: use a plain object, or a Map for keys that callers choose"
+  if (name === "Promise") return "is an instance of Promise: use its result"
   if (name.endsWith("Error")) return `is an instance of ${name}: use its message or its code`
   return `is an instance of ${name}: use plain data, or add valueClass(${name}, …) to \`values\` in @Replicated`
 }

@@ -193,6 +193,19 @@ describe("an instance of a value class", () => {
     expect(() => decode(encode(sum), values.arguments)).toThrow(/`decode` function of Amount rejects/)
   })
 
+  it("costs a Map no entry if `decode` returns one constant for two keys", () => {
+    const zero = new Amount(0n)
+    const constants = new ValueClasses([{ ...AMOUNT, decode: () => zero }])
+    const fees = new Map([
+      [new Amount(0n), "tea"],
+      [new Amount(0n), "jam"],
+    ])
+    expect(() => encodeState({ fees }, constants.wire)).toThrow(/^state\.fees has two equal values as keys/)
+    expect(() => decode(encode(fees, "", constants.wire), constants.arguments)).toThrow(/a key twice/)
+    const salvaged = decodeState(encodeState({ fees }, constants.wire, { accepts: "losses" }), constants)
+    expect([salvaged["fees"], reload({ fees })["fees"]]).toMatchObject([{ size: 2 }, { size: 2 }])
+  })
+
   it("is not data once it has changed into something that does not come back", () => {
     const lossy = new ValueClasses([
       valueClass(URL, { name: "URL", encode: String, decode: (text) => new URL(text.toLowerCase()) }),
