@@ -91,8 +91,6 @@ function kindOf(event: HostEvent): string | undefined {
     case "checkpoint-failed":
     case "truncation-failed":
       return `${event.event} ${event.group ?? ""} ${event.partition}`
-    case "salvaged":
-      return `${event.event} ${event.type}`
     case "forbidden":
       return event.event
     default:

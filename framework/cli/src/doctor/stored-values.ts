@@ -23,6 +23,12 @@ export async function checkStoredValues(
   if (partitions[0] === undefined) return []
   const { semantics = 0 } = await describeGroup(connection, partitions[0].log.group)
   const isOld = semantics < 5
+  if (survey.replicas.some(({ salvages }) => salvages === undefined))
+    found.push({
+      found: `group ${survey.group} runs an earlier version of Lockstep, whose next checkpoint may erase an actor`,
+      remedy:
+        "before a restart or a backup, run lockstep rescue, which names and saves such actors (docs/operating/erased-actors.md)",
+    })
   if (isOld && mode.storage === "shards")
     for (const { type, values } of actors.map(defineActor))
       if (!values.isDeclared)

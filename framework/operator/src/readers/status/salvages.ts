@@ -10,6 +10,6 @@ export function salvageNoticesOf({ replicas }: Pick<GroupStatusSnapshot, "replic
   return Array.from(byActor, ([actor, { path, reason }]) => ({
     found: `a value of ${actor} was not data, and has been salvaged: ${path} ${reason}`,
     remedy:
-      "correct the command that stores it, and check the actor with lockstep inspect. Other actors may have the same fault, because only the first few are listed (docs/concepts/values.md)",
+      "correct the command that stores it, and check the actor with lockstep inspect. The replicas' `salvaged` events name all such actors (docs/concepts/values.md)",
   }))
 }
