@@ -5,16 +5,11 @@ import { performance as nodePerformance } from "node:perf_hooks"
 import timers, { setTimeout as nodeTimeout } from "node:timers"
 import { promisify } from "node:util"
 import { determinismGuard, guardProcess, Nondeterminism } from "@lockstep/actor"
-import { beforeEach, describe, expect, it } from "vitest"
+import { describe, expect, it } from "vitest"
 
 // Like the replica program, install the guard before the actor module loads.
 guardProcess()
 const guarded = Object.getOwnPropertyDescriptor(process, "nextTick") ?? {}
-// Vitest swaps in its own `nextTick` while it reports. If it reports twice in one tick (seen on a busy
-// machine), the replacement stays.
-beforeEach(() => {
-  Object.defineProperty(process, "nextTick", guarded)
-})
 
 const date = new Date(Date.UTC(2020, 5, 1, 12))
 const en = new Intl.NumberFormat("en")
@@ -276,6 +271,8 @@ describe("the guard of another copy of the framework", async () => {
 })
 
 function during(run: () => unknown) {
+  // Vitest swaps in its own `nextTick` whenever it reports, which may be after the last hook.
+  Object.defineProperty(process, "nextTick", guarded)
   let value: unknown
   let thrown: unknown
   determinismGuard.enter(() => 'bank/Account("alice").deposit at 7')
