@@ -1,7 +1,10 @@
 import { describe } from "vitest"
 import { keepsGuarantees } from "./contract.ts"
-import { FOUR_MODES } from "./modes.ts"
+import { MODES } from "./modes.ts"
 
-describe.each(FOUR_MODES)("%s, with production's checks and no memory for actors", (_name, mode) => {
-  keepsGuarantees(mode, { reloads: true })
-})
+describe.each(Object.entries(MODES))(
+  "%s, with production's checks and no memory for actors",
+  (_name, mode) => {
+    keepsGuarantees(mode, { reloads: true })
+  },
+)

@@ -70,7 +70,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     file: TERMS,
     find: "allAreCandidates\n      ? candidacies\n      : candidacies.filter(({ candidate }) => this.isInSync(candidate))",
     replace: "candidacies",
-    seed: 599,
+    seed: 660,
     seedsMax: 1000,
     mode: "primary-backup",
   },

@@ -264,7 +264,9 @@ describe("an actor frozen because of non-serializable state", () => {
   it("stays frozen in any later version, as there is no state to migrate", () => {
     const Account = accountV3({})
     const stage = restored("guarded", Account, [frozen])
-    expect(refused(stage.callKey(Account, "alice", "look"))).toBe("state.x is a function")
+    expect(refused(stage.callKey(Account, "alice", "look"))).toMatch(
+      /has erased this actor.*The cause was: state\.x is a function$/,
+    )
     expect(stage.takeChanges(1)).toEqual([frozen])
     expect(stage.actors.takeUncaught()).toEqual([])
   })
