@@ -70,10 +70,3 @@ export { PreUpgradeCheckRunner } from "./upgrade/upgrade-gate-host.ts"
 export { carryOutSplit, splitGroup, type SplitGroupOptions, SplitUnfinished } from "./split/split-group.ts"
 export { planSplit, type SplitPlan, SplitRefused, type SplitRisks } from "./split/split-plan.ts"
 export { SplitPending } from "./split/split-state.ts"
-export {
-  downloadLatestSnapshot,
-  erasedActorsIn,
-  replayErasures,
-  type SurveyedPartition,
-  votingPartitionsOf,
-} from "./upgrade/erased-actors.ts"

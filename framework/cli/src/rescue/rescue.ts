@@ -7,7 +7,7 @@ import {
   replayErasures,
   type SurveyedPartition,
   votingPartitionsOf,
-} from "@lockstep/operator"
+} from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import type { Erasure } from "@lockstep/replication"
 import type { SnapshotRecord } from "@lockstep/runtime"

@@ -1,4 +1,4 @@
-import { downloadLatestSnapshot, replayErasures, votingPartitionsOf } from "@lockstep/operator"
+import { downloadLatestSnapshot, replayErasures, votingPartitionsOf } from "@lockstep/operator/readers"
 import { errorMessageOf, formatCountOf } from "@lockstep/operator/text"
 import type { CandidateBuild } from "@lockstep/runtime"
 import { printStderr } from "../subcommand.ts"

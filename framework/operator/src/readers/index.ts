@@ -89,3 +89,10 @@ export {
 export type { RunChange } from "../run-change.ts"
 export { unsettledSplitOf } from "../split/split-state.ts"
 export { salvageNoticesOf } from "./status/salvages.ts"
+export {
+  downloadLatestSnapshot,
+  erasedActorsIn,
+  replayErasures,
+  type SurveyedPartition,
+  votingPartitionsOf,
+} from "./erased-actors.ts"
