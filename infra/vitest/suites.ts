@@ -20,7 +20,7 @@ const LONG_SUITES = {
 export const SUITES: ReadonlyArray<string> = ["quick", ...Object.keys(LONG_SUITES)]
 
 /** The cost below which a file runs in the tier: a quick file in "edit", and a long one in "ci". */
-const CPU_SECONDS_MAX = { edit: 2, ci: 10 }
+const CPU_SECONDS_MAX = { edit: 1.5, ci: 6 }
 
 /** The files that run in a tier whatever they cost. */
 export const CHOSEN = {
