@@ -9,8 +9,8 @@ import {
   FrozenActor,
 } from "./row.ts"
 
-// What execution rules 2 to 4 do with a state that their encoder refuses. Replicas of Lockstep 0.2.0 vote on the same
-// entries, so their results may never change.
+// These functions handle a state that the encoder of execution rules 2 to 4 refuses. Their results may never change,
+// because replicas of Lockstep 0.2.0 vote on the same entries.
 
 /**
  * Returns the instance that a checkpoint stores and keeps in the actor's place. Shared objects are duplicated, keys are

@@ -5,10 +5,10 @@ import { classifyContextParameter } from "./context-usage.ts"
 import { descriptorOf, type MethodMetadata, ownMethodMetadata } from "./method-metadata.ts"
 import { onlyChecks } from "./validation/vendors.ts"
 
-/** What an override takes from the methods that it overrides. */
+/** The options that an overriding method inherits from its base methods. */
 interface Inheritance {
   readonly options: Pick<MethodMetadata["options"], InheritableOption>
-  /** One sentence for each kind of schema that it cannot take. */
+  /** One sentence for each kind of schema that the method cannot inherit. */
   readonly warnings: ReadonlyArray<string>
 }
 

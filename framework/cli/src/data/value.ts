@@ -77,7 +77,7 @@ export function converted(value: unknown, type: string, name: string): unknown {
   return type === "Map" && typeOf(value) === "Object" ? new Map(Object.entries(Object(value))) : value
 }
 
-/** What a text is read as. */
+/** The field that a text is parsed for. Its type and dialect decide how the text becomes a value. */
 export interface TextField {
   readonly name: string
   readonly type: string | undefined

@@ -42,7 +42,7 @@ export interface StateOptions {
   readonly visited?: Set<object> | undefined
 }
 
-/** How a state differs from its encoding. */
+/** The difference between a state and its encoding. */
 export interface StateReport {
   /** If false, the decoded state must take the place of the original. */
   readonly isExact: boolean

@@ -2,7 +2,7 @@ import { ByteReader, Malformed } from "../bytes.ts"
 import { ValueTag } from "./format.ts"
 
 /**
- * What an encoding has that Lockstep 0.2.0 cannot read. `"details"` are the order of keys and the class of a Buffer,
+ * The parts of an encoding that 0.2.0 cannot read. `"details"` are the order of keys and the class of a Buffer,
  * without which a call still has its meaning. `"values"` are instances of value classes.
  */
 export type WireTags = "none" | "details" | "values"
