@@ -72,11 +72,10 @@ export function writeSchema(writer: ByteWriter, { number, versions }: Schema): v
 }
 
 /** Reads a schema written by `writeSchema`. Throws {@link Malformed} if the bytes are invalid. */
-export function readSchema(reader: ByteReader): Schema {
+export function readSchema(reader: ByteReader, countMax = SCHEMA_ACTOR_TYPES_MAX): Schema {
   const number = reader.varint()
   const count = reader.count()
-  if (count > SCHEMA_ACTOR_TYPES_MAX)
-    throw new Malformed(`the schema has more than ${SCHEMA_ACTOR_TYPES_MAX} classes`)
+  if (count > countMax) throw new Malformed(`the schema has more than ${countMax} classes`)
   const versions = new Map<string, number>()
   let last = ""
   for (let left = count; left > 0; left--) {

@@ -5,11 +5,12 @@ import { join } from "node:path"
 import { Command, Query, Replicated, type ActorContext } from "@lockstep/actor"
 import { startServer, openConnection, type Server } from "@lockstep/nats"
 import { stateMachine, DEFAULT_MESSAGING_LIMITS } from "@lockstep/replication"
+import { host } from "@lockstep/runtime"
 import { expect, it, onTestFinished } from "vitest"
 import { z } from "zod"
 import { ActorError } from "@lockstep/core"
 import { changeOutbox } from "@lockstep/operator"
-import { HostGroup } from "../../../test/groups/hosts.ts"
+import { caughtUp, HostGroup } from "../../../test/groups/hosts.ts"
 
 // The fixture is a log of Lockstep 0.0.2, without checkpoints. An older caller paid −500, a query created an
 // actor, and payAndLog(10) ran three times under one idempotency key. The replicas had this state digest:
@@ -73,9 +74,9 @@ it("replays a log of version 2 under its own rules, and switches once the build 
 })
 
 it.each([
-  ["switches once a build is declared", true, 1],
-  ["keeps them in a group that records no builds", false, "Overloaded"],
-])("replays a log of version 3 under its own rules, and %s", async (_name, disks, repetition) => {
+  ["switches once a build is declared", true],
+  ["also switches in a group that records no builds", false],
+])("replays a log of version 3 under its own rules, and %s", async (_name, disks) => {
   await using server = await serverWith("semantics-3")
   await using group = await HostGroup.start([Shop, Wallet], {
     server,
@@ -83,7 +84,7 @@ it.each([
     hosting: { determinism: "guarded" },
   })
   expect(group.host("r0").status[0]?.stateDigest()).toBe(STATE_3)
-  await expect.poll(() => group.host("r0").status[0]?.build !== undefined, { timeout: 60_000 }).toBe(disks)
+  await expect.poll(() => group.host("r0").status[0]?.stable, { timeout: 60_000 }).toBeGreaterThan(0)
   await using client = await group.connect()
   const connection = await openConnection({ servers: server.url, name: "operator" })
   onTestFinished(() => connection.close())
@@ -96,7 +97,7 @@ it.each([
   await limit(1_000_000)
   await order()
   await limit(10)
-  expect(await order().catch((error: Error) => error.name)).toBe(repetition)
+  expect(await order()).toBe(1)
 })
 
 // A log of Lockstep 0.2.0. Each of these values was stored, and returned under an idempotency key. Then an override
@@ -148,8 +149,14 @@ it("replays a log of version 4 under its own rules, and loses no actor at the sw
   await using server = await serverWith("semantics-4")
   const hosting = { determinism: "guarded" } as const
   {
-    await using replaying = await HostGroup.start([Drawer, Echo], { server, disks: false, hosting })
-    expect(replaying.host("r0").status[0]?.stateDigest()).toBe(STATE_4)
+    await using replaying = await host({
+      ...hosting,
+      servers: server.url,
+      actors: [Drawer, Echo],
+      replica: "r0",
+    })
+    await caughtUp([replaying])
+    expect(replaying.status[0]?.stateDigest()).toBe(STATE_4)
   }
   await using group = await HostGroup.start([Drawer, Echo], { server, hosting })
   await expect.poll(() => group.host("r0").status[0]?.build, { timeout: 60_000 }).toBeDefined()

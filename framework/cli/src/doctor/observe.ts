@@ -91,9 +91,7 @@ export async function observeDeployment(
     const removed = await Promise.all(surveys.map((survey) => checkRemovedClasses(connection, survey)))
     const stored = surveys.map(async (survey) => {
       const { classes } = listed?.find((one) => one.manifest.group === survey.group) ?? {}
-      return classes
-        ? await checkStoredValues({ connection, survey, mode: classes.mode }, classes.actors)
-        : []
+      return classes ? await checkStoredValues({ connection, survey, mode: classes.mode }) : []
     })
     const storedValues = (await Promise.all(stored)).flat()
     const load = await Promise.all(surveys.map((survey) => measureLoad(connection, manifest, survey)))

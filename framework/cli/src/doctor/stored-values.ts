@@ -1,4 +1,3 @@
-import { type ActorClass, defineActor } from "@lockstep/actor"
 import { describeGroup } from "@lockstep/nats"
 import {
   downloadLatestSnapshot,
@@ -16,9 +15,8 @@ const NAMED_MAX = 20
 /** Finds the values that replicas have salvaged, and the actors that earlier execution rules have erased, or still may. */
 export async function checkStoredValues(
   group: Omit<SurveyedPartition, "log">,
-  actors: ReadonlyArray<ActorClass>,
 ): Promise<ReadonlyArray<DoctorObservation>> {
-  const { connection, mode, survey } = group
+  const { connection, survey } = group
   const [partitions, found] = [votingPartitionsOf(group), [...salvageNoticesOf(survey)]]
   if (partitions[0] === undefined) return []
   const { semantics = 0 } = await describeGroup(connection, partitions[0].log.group)
@@ -29,13 +27,6 @@ export async function checkStoredValues(
       remedy:
         "before a restart or a backup, run lockstep rescue, which names and saves such actors (docs/operating/erased-actors.md)",
     })
-  if (isOld && mode.storage === "shards")
-    for (const { type, values } of actors.map(defineActor))
-      if (!values.isDeclared)
-        found.push({
-          found: `${type} keeps earlier execution rules, which can erase an actor, because erasure coding records no builds`,
-          remedy: "deploy a new version of the class with `values: []` (docs/operating/erased-actors.md)",
-        })
   const remedy =
     "stop lockstep truncate, do not compact, and run lockstep rescue (docs/operating/erased-actors.md). After the import, the next checkpoint or backup ends this warning"
   let isComplete = false

@@ -27,6 +27,7 @@ describe("the kinds of log entries", () => {
       "16 Lift",
       "17 UncleanElection",
       "18 Split",
+      "19 RulesAnnouncement",
     ])
   })
 

@@ -20,6 +20,7 @@ import { ActiveBuildTracker, type BuildActivation } from "./active-build-tracker
 import { BacklogDetector } from "./backlog-detector.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { type StateMachineEnvelope } from "./entries.ts"
+import { RulesAdoption } from "./rules-adoption.ts"
 import { assertCanSucceed, canSucceed } from "./succession.ts"
 
 /** Retry interval, in ticks, for a build announcement that has not appeared in the log. */
@@ -49,11 +50,12 @@ export interface DueCheckpoint {
  * it.
  */
 export class BuildCutover {
+  /** Names the execution rules while no build is active. */
+  readonly rules: RulesAdoption
   readonly #replica: ReplicaId
   readonly #built: Build | undefined
   readonly #acceptsEngines: boolean
   readonly #mayWaive: boolean
-  readonly #firstSemantics: number
   readonly #votes: number
   readonly #stated: ActiveBuildTracker
   /**
@@ -92,14 +94,14 @@ export class BuildCutover {
     how: { readonly votes: number; readonly roster: Roster; readonly keepsCopies: boolean },
   ) {
     const { replica, build, acceptsEngines, mayWaive, takesOverAt, shelf, checkpointEveryBatches } = options
-    this.#firstSemantics = options.semantics ?? SEMANTICS_VERSION
+    this.rules = new RulesAdoption(options.semantics ?? SEMANTICS_VERSION)
     this.#votes = how.votes
     this.#replica = replica
     this.#built = build
     this.#acceptsEngines = acceptsEngines === true
     this.#mayWaive = mayWaive === true
     this.#takesOverAt = takesOverAt
-    this.#stated = new ActiveBuildTracker({ ...how, semantics: this.#firstSemantics })
+    this.#stated = new ActiveBuildTracker({ ...how, semantics: this.rules.semantics })
     this.#participates = shelf !== undefined && checkpointEveryBatches !== undefined && how.keepsCopies
   }
 
@@ -152,7 +154,7 @@ export class BuildCutover {
    */
   get semantics(): number {
     const { statement } = this.#stated
-    return statement === undefined ? this.#firstSemantics : semanticsVersionOf(statement.build)
+    return statement === undefined ? this.rules.semantics : semanticsVersionOf(statement.build)
   }
 
   /** The digest of the active build, if the log names one. */
@@ -220,6 +222,7 @@ export class BuildCutover {
   checkpointed(): void {
     invariant(!this.#isFollowing, "only a replica that executes the log takes checkpoints")
     this.#hasEarlyCheckpoint ||= !this.isStated
+    this.rules.checkpointed()
     if (this.#stated.withdrawConfirmations()) this.#lastAnnounced = ""
   }
 
@@ -319,6 +322,7 @@ export class BuildCutover {
   /** `timeNs` is the log time of the last entry read, or undefined during the replay. */
   tick(timeNs: bigint | undefined): void {
     this.#ticks++
+    this.rules.tick()
     if (timeNs !== undefined) this.#backlog.tick(timeNs)
   }
 
@@ -350,6 +354,13 @@ export class BuildCutover {
       isConfirmed,
       seen,
     })
+  }
+
+  /** Returns an entry that announces this replica's execution rules, if a voter cannot announce its build. */
+  rulesAnnouncement(roster: Roster): Uint8Array | undefined {
+    if (this.isStated || this.#built === undefined || (this.#participates && !this.rules.hasBegun))
+      return undefined
+    return this.rules.announcement(this.#replica, semanticsVersionOf(this.#built), roster)
   }
 
   /**

@@ -10,6 +10,9 @@ import {
   SessionId,
   StateTree,
   writeSchema,
+  type ByteReader,
+  SCHEMA_ACTOR_TYPES_MAX,
+  SEMANTICS_VERSION,
 } from "@lockstep/core"
 import {
   copiedBytes,
@@ -69,6 +72,8 @@ export interface CheckpointHeader {
    * runs. Undefined until the log has named an active build.
    */
   readonly builds?: Uint8Array | undefined
+  /** The execution rules that a log without builds has adopted. */
+  readonly semantics?: number | undefined
   /** The callers' rate limits and what remains of them. Undefined if no caller is limited. */
   readonly rateLimits?: RateLimiterSnapshot | undefined
   /** The verdicts on stuck calls, and their consequences. Undefined until the log has an entry about one. */
@@ -225,7 +230,10 @@ const commonFields = {
   chainBefore: hexDigest,
   timeNs: uint64,
   roster: rosterWithoutPreviousCodec,
-  schema: { write: writeSchema, read: readSchema },
+  schema: {
+    write: writeSchema,
+    read: (reader: ByteReader) => readSchema(reader, SCHEMA_ACTOR_TYPES_MAX + 1),
+  },
   since: varint,
 }
 const withoutBuilds = versionedStruct(WireFormatByte.StateMachineCheckpoint, "checkpoint", {
@@ -255,8 +263,23 @@ const withVerdicts = versionedStruct(WireFormatByte.StateMachineCheckpointWithVe
   root: hexDigest,
 })
 
+/**
+ * The pseudo-class whose version is a header's `semantics`. A replica without those rules then waits for other code. It
+ * would take a new format for damage, and discard its shards.
+ */
+const RULES_CLASS = "(execution rules)"
+
 /** Decodes a checkpoint header. Throws Malformed. */
 export function decodeCheckpointHeader(bytes: Uint8Array): CheckpointHeader {
+  const header = decodeFields(bytes)
+  const versions = new Map(header.schema.versions)
+  const semantics = versions.get(RULES_CLASS)
+  if (semantics === undefined || semantics > SEMANTICS_VERSION) return header
+  versions.delete(RULES_CLASS)
+  return { ...header, schema: { ...header.schema, versions }, semantics }
+}
+
+function decodeFields(bytes: Uint8Array): CheckpointHeader {
   if (bytes[0] === WireFormatByte.StateMachineCheckpointWithVerdicts) return decode(withVerdicts, bytes)
   if (bytes[0] === WireFormatByte.StateMachineCheckpointWithRateLimits) return decode(withRateLimits, bytes)
   if (bytes[0] === WireFormatByte.StateMachineCheckpointWithBuilds) return decode(withBuilds, bytes)
@@ -264,7 +287,18 @@ export function decodeCheckpointHeader(bytes: Uint8Array): CheckpointHeader {
 }
 
 /** Encodes a checkpoint header. Replicas attest the digest of these bytes. */
-export function encodeCheckpointHeader({ builds, rateLimits, stuck, ...header }: CheckpointHeader): Buffer {
+export function encodeCheckpointHeader({
+  builds,
+  rateLimits,
+  stuck,
+  semantics,
+  ...header
+}: CheckpointHeader): Buffer {
+  if (semantics !== undefined)
+    header.schema = {
+      ...header.schema,
+      versions: new Map(header.schema.versions).set(RULES_CLASS, semantics),
+    }
   if (stuck !== undefined) return encode(withVerdicts, { ...header, builds, rateLimits, stuck })
   if (rateLimits !== undefined) return encode(withRateLimits, { ...header, builds, rateLimits })
   // Lockstep 0.0.1 reads only `withoutBuilds`, and its replicas may be present until a build is active.

@@ -1,5 +1,12 @@
-import { CORE_ENTRIES, defineEntries, entryKind, type EnvelopeOf, operatorSource } from "@lockstep/core"
-import { optionalVarint, remainingBytes, struct, varint } from "@lockstep/core/codec"
+import {
+  CORE_ENTRIES,
+  defineEntries,
+  entryKind,
+  type EnvelopeOf,
+  operatorSource,
+  replicaSource,
+} from "@lockstep/core"
+import { flag, optionalVarint, remainingBytes, replica, struct, varint } from "@lockstep/core/codec"
 import { MESSAGING_ENTRY } from "../../outbox/entry.ts"
 import { VERDICT_ENTRIES } from "./verdict-entries.ts"
 import { type Execution } from "../../protocol/stuck.ts"
@@ -35,6 +42,13 @@ export const STATE_MACHINE_ENTRIES = defineEntries({
   EarlyCheckpoint: entryKind({ kind: 12, writer: undefined, body: struct({ asOf: varint }) }),
   ...VERDICT_ENTRIES,
   Split: SPLIT_ENTRY,
+
+  /** A voter of a log without builds has later execution rules than the log. `RulesAdoption` counts these entries. */
+  RulesAnnouncement: entryKind({
+    kind: 19,
+    writer: replicaSource,
+    body: struct({ replica, semantics: varint, isConfirmed: flag }),
+  }),
 })
 
 export type StateMachineEnvelope = EnvelopeOf<typeof STATE_MACHINE_ENTRIES.kinds>

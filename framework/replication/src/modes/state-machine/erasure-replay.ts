@@ -111,6 +111,7 @@ export class ErasureReplay {
   #checkpoint(seq: number | undefined): void {
     this.#changes.mark(this.seq, this.#state.cutover.semantics)
     this.#changes.take()
+    this.#state.cutover.rules.checkpointed()
     for (const actor of this.#erased.splice(0))
       this.#erasures.push({ ...actor, seq, isSameBuild: this.#isSameBuild })
   }

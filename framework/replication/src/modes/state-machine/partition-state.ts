@@ -160,6 +160,7 @@ export class PartitionState {
       ...this.schema.stated,
       roster: this.voter.roster,
       builds: this.cutover.encoded,
+      semantics: this.cutover.isStated ? undefined : this.cutover.rules.adopted,
       rateLimits: this.execution.limiter.snapshot,
       stuck: this.#stuck,
     }
@@ -196,6 +197,7 @@ export class PartitionState {
         : this.actors.restore(row),
     )
     for (const [type, count] of checkpoint.index?.actorCounts ?? []) this.actors.restoreStored(type, count)
+    this.cutover.rules.adopted = header.semantics
     this.sessions.restore(sessions)
     this.split.load(split)
     this.splitSeq = header.seq
@@ -278,6 +280,9 @@ export class PartitionState {
       case "BuildAnnouncement":
       case "AbandonBuild":
         return DONE // the cutover has read them
+      case "RulesAnnouncement":
+        if (this.cutover.isStated || !this.cutover.rules.read(envelope, this.voter.roster)) return DONE
+        return this.#takesRequests ? { _tag: "CheckpointRequested" } : DONE
       case "CheckpointRequest":
         return this.#takesRequests ? { _tag: "CheckpointRequested" } : DONE
       case "EarlyCheckpoint":

@@ -292,7 +292,9 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (this.#isIn("Transferring") || !this.#hasReadAll) return
     if (!this.#hasAttestedAtStart && this.#cutover.isStated) this.#attest(this.#checkpoints.last(), outputs)
     this.#hasAttestedAtStart ||= !this.#mustWithdraw
-    const announcement = this.#mayAppend ? this.#cutover.announcement(this.#cursor.seq) : undefined
+    const announcement = this.#mayAppend
+      ? (this.#cutover.announcement(this.#cursor.seq) ?? this.#cutover.rulesAnnouncement(this.#voter.roster))
+      : undefined
     if (announcement !== undefined) outputs.push({ _tag: "Append", bytes: announcement })
     const [due, waiver] = [this.#cutover.dueAs(this.#voter.role), this.#cutover.waiver]
     if (waiver !== undefined) outputs.push({ _tag: "Waive", bytes: waiver })

@@ -1,0 +1,107 @@
+import { Command, Replicated } from "@lockstep/actor"
+import { ActorError, digest, ReplicaId } from "@lockstep/core"
+import { erasureCoded, STATE_MACHINE_ENTRIES, stateMachine } from "@lockstep/replication"
+import { describe, expect, it } from "vitest"
+import { value } from "../../harness/call.ts"
+import { Cluster } from "../../harness/cluster.ts"
+
+const mode = stateMachine({
+  faults: 1,
+  faultModel: "byzantine",
+  checkpoints: erasureCoded({ data: 2, parity: 1 }),
+})
+
+@Replicated({ name: "Counter", version: 1, mode })
+class Year {
+  months: Array<string> = []
+  rules: Array<number> = []
+
+  @Command()
+  close(month: number): number {
+    this.months[month] = "closed"
+    return this.months.length
+  }
+
+  /** Returns the rules of each call so far. */
+  @Command()
+  probe(): string {
+    this.rules.push(new ActorError("Late") instanceof Late ? 5 : 4)
+    return this.rules.join("")
+  }
+}
+
+class Late extends ActorError {
+  static readonly code = "Late"
+}
+
+const [r0, r1, r2] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2")]
+
+function run(cluster: Cluster, semantics: number, ...names: ReadonlyArray<ReplicaId>): void {
+  const id = digest(String(semantics))
+  const build = {
+    digest: id,
+    code: id,
+    classes: new Map(),
+    parts: new Map([["framework", String(semantics)]]),
+  }
+  for (const name of names) {
+    cluster.node(name).options = { semantics: 4, build }
+    cluster.start(name)
+    cluster.advance(5000)
+  }
+}
+
+function oldGroup(checkpointEveryBatches: number): Cluster {
+  const cluster = new Cluster(mode, { actors: [Year], checkpointEveryBatches })
+  run(cluster, 4, r0, r1, r2)
+  return cluster
+}
+
+const probe = (cluster: Cluster) => value(cluster.call("probe", "a"))
+
+describe.each([1, 3, 1000])("a log without builds and with a checkpoint every %i batches", (every) => {
+  it("adopts later rules with its last voter, and replays each entry under its own", () => {
+    const cluster = oldGroup(every)
+    for (const name of [r0, r1, r2, r0, r1, r2]) {
+      run(cluster, 5, name)
+      probe(cluster)
+    }
+    expect(probe(cluster)).toBe("4455555")
+    expect([3, 5, 7, 9].map((month) => value(cluster.call("close", "a", month)))).toEqual([4, 6, 8, 10])
+  })
+
+  it("keeps them in a replica that starts from a checkpoint", () => {
+    const cluster = oldGroup(every)
+    probe(cluster)
+    run(cluster, 5, r0, r1, r2)
+    cluster.log.firstSeq = cluster.replica(r0).status.durable
+    expect(cluster.log.firstSeq).toBeGreaterThan(1)
+    run(cluster, 5, r0, r1)
+    expect(probe(cluster)).toBe("45")
+  })
+
+  it("counts no voter that has gone back, and no entry in another's name", () => {
+    const cluster = oldGroup(every)
+    run(cluster, 5, r0, r1)
+    run(cluster, 4, r0, r1)
+    run(cluster, 5, r2)
+    for (const replica of [r0, r1])
+      cluster.put(
+        STATE_MACHINE_ENTRIES.encode("RulesAnnouncement", { replica, semantics: 5, isConfirmed: true }),
+        "replica.r2",
+      )
+    expect(probe(cluster)).toBe("4")
+  })
+})
+
+it("counts no confirmation that a replica would miss if it started from a checkpoint", () => {
+  const cluster = oldGroup(1)
+  for (const replica of [r0, r1, r2]) {
+    cluster.put(
+      STATE_MACHINE_ENTRIES.encode("RulesAnnouncement", { replica, semantics: 5, isConfirmed: true }),
+      `replica.${replica}`,
+    )
+    probe(cluster)
+  }
+  expect(probe(cluster)).toBe("4444")
+})
