@@ -1,14 +1,16 @@
-import { openConnection, updateStream } from "@lockstep/nats"
+import { GroupName, Partition } from "@lockstep/core"
+import { openConnection, truncateLog, updateStream } from "@lockstep/nats"
 import { connectDynamic } from "lockstep/dynamic"
-import { expect, it } from "vitest"
+import { expect, it, onTestFinished } from "vitest"
 import { Deployment } from "../src/deployment/deployment.ts"
 import { connectionOptionsOf, operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { checkErasures } from "../src/upgrade/erasure-check.ts"
+import { rescuingErased } from "../src/upgrade/erasure-watch.ts"
 import type { GroupUpgrade } from "../src/upgrade/plan.ts"
 import { Deployed } from "./deployed.ts"
 
-// A group with erasure coding records no builds, so a class without `values` keeps the rules that its log names.
+// A group with erasure coding keeps the rules that its log names while a voter is down, but not for a class with `values`.
 const SOURCE = `import * as l from "lockstep"
 const mode = l.stateMachine({ faults: 1, faultModel: "byzantine", checkpoints: l.erasureCoded({ data: 2, parity: 1 }) })
 export const actors = [{ name: "Old" }, { name: "New", values: [] }].map((options) => {
@@ -23,18 +25,19 @@ export const actors = [{ name: "Old" }, { name: "New", values: [] }].map((option
   l.Replicated({ ...options, version: 1, mode })(Account)
   return Account
 })`
-const REPLICAS = ["replica-r0", "replica-r1", "replica-r2"]
+const REPLICAS = ["replica-r0", "replica-r1"]
 
 it("foresees, names and rescues an actor that execution rules 4 erase, and reports a salvage", async () => {
   await using bank = new Deployed(SOURCE)
   await bank.render()
   bank.supervisor.start()
   await bank.succeed("apply")
+  await bank.supervisor.stop("replica-r2")
   const file = bank.project.path("lockstep.yaml")
   const restart = async () => {
     await Promise.all(REPLICAS.map((name) => bank.supervisor.stop(name)))
     bank.supervisor.start(...REPLICAS)
-    await bank.succeed("apply")
+    await expect.poll(async () => (await bank.survey()).silent, { timeout: 60_000 }).toEqual(["r2"])
   }
   await using connection = await openConnection({
     ...operatorConnectionOptionsOf(readManifest(file)),
@@ -55,7 +58,10 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
 
   await using groups = await Deployment.openAll(await Deployment.readProject(file), 60_000)
   const [deployment, survey] = [groups[0], await bank.survey()]
-  const before = { ...survey, replicas: survey.replicas.map(({ replica }) => ({ replica })) }
+  const before = {
+    ...survey,
+    replicas: survey.replicas.map((one) => Object.assign(one, { salvages: undefined })),
+  }
   const upgrade = { deployment, before, label: "", candidate: deployment?.classes } as unknown as GroupUpgrade
   await expect(checkErasures(upgrade, undefined)).rejects.toThrow(
     /erases 1 actor.*Old "ada" \(state\.notes\[0\] is an instance of Fee/,
@@ -67,11 +73,7 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   await restart()
   await expect(add("Old", 5)).rejects.toMatchObject({ code: "StateUnsupported" })
   const { stdout: findings } = await bank.project.run("doctor")
-  for (const found of [
-    'has erased Old "ada"',
-    "Old keeps earlier execution rules",
-    'a value of New "ada" was not data',
-  ])
+  for (const found of ['has erased Old "ada"', 'a value of New "ada" was not data'])
     expect(findings.replaceAll(/\s+/g, " ")).toContain(found)
 
   expect(await bank.project.run("rescue", "--from", "after.backup")).toMatchObject({ code: 1, stdout: "" })
@@ -84,8 +86,22 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   expect([await add("Old", 1), await add("New", 1)]).toEqual([121, 101])
   expect(await bank.succeed("rescue")).toBe("")
 
-  // A hole needs the present rules.
-  await client.call("Old", "bob", "skip", [])
-  bank.project.write("hole.jsonl", (await bank.succeed("rescue")).replace('"Old"', '"New"'))
-  expect(await bank.succeed("import", "hole.jsonl")).toContain("1 created")
+  // This call follows the gate, and the log loses it before the upgrade ends.
+  const home = process.cwd()
+  process.chdir(bank.project.path("."))
+  onTestFinished(() => process.chdir(home))
+  const failure = await rescuingErased([upgrade], undefined, async () => {
+    await client.call("Old", "bob", "add", [7])
+    await client.call("Old", "bob", "skip", [])
+    await bank.succeed("backup", "upgrade.backup")
+    bank.supervisor.start("replica-r2")
+    await bank.succeed("apply")
+    const lastSeq = (await bank.survey()).logs[0]?.lastSeq ?? NaN
+    await client.call("Old", "ada", "skip", [])
+    await bank.succeed("backup", "adopted.backup")
+    await truncateLog(connection, { group: GroupName("bank"), partition: Partition(0) }, lastSeq)
+  }).catch(String)
+  expect(failure).toContain("has erased 1 actor")
+  await bank.succeed("import", "--overwrite", /\S+\.jsonl/.exec(String(failure))?.[0] ?? "")
+  expect([(await client.call("Old", "bob", "add", [1])).result, await add("Old", 1)]).toEqual([8, 122])
 }, 400_000)

@@ -9,7 +9,7 @@ export const rescueCommand = Command.make(
     old: optionalFlag("old", "Path of the actors module that ran at the time (default: the manifest's)"),
     from: optionalFlag(
       "from",
-      "Replay from this backup, which precedes the erasure (default: from the log's start)",
+      "Replay from this backup from before the erasure, or from an upgrade's recording (default: from the log's start)",
     ),
     timeout: timeoutFlag,
   },

@@ -5,6 +5,7 @@ import {
   downloadLatestSnapshot,
   erasedActorsIn,
   replayErasures,
+  type ReplayOrigin,
   type SurveyedPartition,
   votingPartitionsOf,
 } from "@lockstep/operator/readers"
@@ -20,6 +21,7 @@ import { Deployment } from "../deployment/deployment.ts"
 import { loadClasses } from "../project/classes.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
+import { recordingIn } from "./recording.ts"
 
 interface RescueOptions {
   readonly manifest: string
@@ -57,11 +59,8 @@ export async function rescueActors(options: RescueOptions): Promise<void> {
       })
       for (const [name, erasure] of found) {
         counts[erasure ? "rebuilt" : "missing"]++
-        printStderr(
-          printable(
-            `${name} ${erasure ? await write(erasure) : "is erased, but the replay has not met that."}`,
-          ),
-        )
+        if (erasure) await writeOutput(lineOf(erasure))
+        printStderr(describeErasure(name, erasure))
       }
     }
   }
@@ -74,22 +73,29 @@ const NEXT =
   "pass --from a backup from before the erasure, and --old the code of that time (docs/operating/erased-actors.md)"
 
 /** Returns the actors that are erased, or will be. An actor that has been overwritten since is left out. */
-async function findErasures(
+export async function findErasures(
   partition: SurveyedPartition,
   actors: ReadonlyArray<ActorClass>,
-  archive: string | undefined,
+  from: string | undefined,
 ): Promise<ReadonlyMap<string, Erasure | undefined>> {
   const found = new Map<string, Erasure | undefined>()
-  for await (const record of downloadLatestSnapshot(partition))
-    for (const actor of erasedActorsIn(record)) found.set(nameOf(actor), undefined)
+  for (const name of await erasedNamesIn(downloadLatestSnapshot(partition))) found.set(name, undefined)
   const isWhole = partition.survey.logs[partition.log.partition]?.firstSeq === 1
-  let start: AsyncIterable<SnapshotRecord> | undefined = downloadLatestSnapshot(partition)
-  if (found.size > 0 && archive !== undefined) start = snapshotIn(archive, partition)
-  else if (found.size > 0 && isWhole) start = undefined
+  let start: ReplayOrigin = { snapshot: downloadLatestSnapshot(partition) }
+  if (found.size > 0 && from !== undefined)
+    start = recordingIn(from, partition) ?? { snapshot: snapshotIn(from, partition) }
+  else if (found.size > 0 && isWhole) start = {}
   for (const erasure of await replayErasures(partition, actors, start))
     if (erasure.isOverwritten) found.delete(nameOf(erasure))
     else if (erasure.seq === undefined || found.has(nameOf(erasure))) found.set(nameOf(erasure), erasure)
   return found
+}
+
+export async function erasedNamesIn(snapshot: ReplayOrigin["snapshot"]): Promise<ReadonlySet<string>> {
+  const names = new Set<string>()
+  for await (const record of snapshot ?? [])
+    for (const actor of erasedActorsIn(record)) names.add(nameOf(actor))
+  return names
 }
 
 async function* snapshotIn(archive: string, { log }: SurveyedPartition): AsyncGenerator<SnapshotRecord> {
@@ -101,21 +107,24 @@ async function* snapshotIn(archive: string, { log }: SurveyedPartition): AsyncGe
   }
 }
 
-/** Writes the actor's line, and returns what the operator should know of it. */
-async function write({ type, key, row, seq, loss, isSameBuild }: Erasure): Promise<string> {
+/** Returns the actor's line for `lockstep import`. */
+export function lineOf({ type, key, row }: Erasure): string {
   const { version, ...contents } = rowContentsOf(row)
   invariant("fields" in contents, "a salvaged row has fields")
   const state = jsonOfFields(contents.fields)
-  await writeOutput(
-    `${stringifyJson({ class: type, key, version, state, unchecked: true, ...annotationsOf(contents.fields, state) })}\n`,
-  )
-  return [
+  return `${stringifyJson({ class: type, key, version, state, unchecked: true, ...annotationsOf(contents.fields, state) })}\n`
+}
+
+export function describeErasure(name: string, erasure: Erasure | undefined): string {
+  if (erasure === undefined) return printable(`${name} is erased, but the replay has not met that.`)
+  const { seq, loss, isSameBuild } = erasure
+  const parts = [
+    name,
     seq === undefined ? "cannot be stored by the next checkpoint." : `was erased at entry ${seq}.`,
     loss && `Check ${loss}, which was not data.`,
     !isSameBuild && "Check all its fields, because the group ran other code than this replay.",
   ]
-    .filter(Boolean)
-    .join(" ")
+  return printable(parts.filter(Boolean).join(" "))
 }
 
 function nameOf({ type, key }: Pick<Erasure, "type" | "key">): string {

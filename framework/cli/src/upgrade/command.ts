@@ -39,7 +39,7 @@ export const upgradeCommand = Command.make(
     ),
     acceptErasure: Flag.Boolean("accept-erasure").pipe(
       Flag.withDescription(
-        "Upgrade from Lockstep 0.2.0 although its last checkpoint may erase actors. Run lockstep rescue first",
+        "Upgrade from Lockstep 0.2.0 although its last checkpoint may erase actors. They are saved in a file",
       ),
       Flag.withDefault(false),
     ),

@@ -7,12 +7,16 @@ import { type GroupUpgrade, refusal } from "./plan.ts"
 
 const NAMED_MAX = 5
 
+/** Whether a state machine has a replica of 0.2.0 or earlier. Only later versions report salvages. */
+export function mayErase({ deployment, before }: GroupUpgrade): boolean {
+  const isVoted = deployment.classes.mode.traits.decides === "votes"
+  return isVoted && before.replicas.some(({ salvages }) => salvages === undefined)
+}
+
 /** Refuses an upgrade from execution rules 2 to 4 if its own checkpoint, which follows those rules, would erase an actor. */
-export async function checkErasures(
-  { deployment, before, candidate, label }: GroupUpgrade,
-  running: CandidateBuild | undefined,
-): Promise<void> {
-  if (before.replicas.every(({ salvages }) => salvages !== undefined)) return // only later versions report those
+export async function checkErasures(group: GroupUpgrade, running: CandidateBuild | undefined): Promise<void> {
+  if (!mayErase(group)) return
+  const { deployment, before, candidate, label } = group
   if (running === undefined)
     printStderr(
       `${label}Looking for actors that the old version would erase, with the new code. If that stores other values, pass --old.`,
@@ -22,7 +26,7 @@ export async function checkErasures(
   try {
     for (const one of votingPartitionsOf({ connection, mode: classes.mode, survey: before })) {
       const partition = { ...one, survey: await deployment.survey() }
-      const latest = downloadLatestSnapshot(partition)
+      const latest = { snapshot: downloadLatestSnapshot(partition) }
       for (const { type, key, reason } of await replayErasures(
         partition,
         (running ?? candidate).actors,
@@ -42,6 +46,6 @@ export async function checkErasures(
       printable(
         `${label}the next checkpoint of the old version erases ${formatCountOf(doomed.length, "actor")}, and an upgrade takes one: ${doomed.slice(0, NAMED_MAX).join(", ")}`,
       ),
-      "restart nothing, and make no backup yet. Save the actors with lockstep rescue > rescued.jsonl, and follow docs/operating/erased-actors.md",
+      "restart nothing, and make no backup yet. Pass --accept-erasure, and import the file in which the upgrade saves these actors (docs/operating/erased-actors.md)",
     )
 }

@@ -3,18 +3,27 @@ import { acceptWorkflowCalls, findOutdatedLinks } from "../apply/messaging.ts"
 import { evenOutPrimaries } from "../apply/placement.ts"
 import { announceDeployment } from "../deployment/address.ts"
 import type { Deployment } from "../deployment/deployment.ts"
+import type { Manifest } from "../manifest/manifest.ts"
 import { readManifest } from "../manifest/read.ts"
 import { print, printStderr, shutdownSignal } from "../subcommand.ts"
+import { rescuingErased } from "./erasure-watch.ts"
 import { type GateOptions, runGate } from "./gate.ts"
 import { GroupWatch } from "./group-watch.ts"
 import { checkLeavingClasses } from "./moved-classes.ts"
 import { describeOverrides } from "./overrides.ts"
-import { checkRollable, type GroupUpgrade, knownClassesOf, planUpgrade, previousReleaseOf } from "./plan.ts"
+import {
+  checkRollable,
+  type GroupUpgrade,
+  knownClassesOf,
+  planUpgrade,
+  previousReleaseOf,
+  type UpgradePlan,
+} from "./plan.ts"
 import { checkRestartTemplate, Restarter } from "./restart.ts"
 import { outdatedReplicas, Rollout } from "./rollout.ts"
 import { checkClassChanges } from "./shapes.ts"
 import { chooseSurgeGroups } from "./surge.ts"
-import { checkAcceptedMethods, openTarget } from "./target.ts"
+import { checkAcceptedMethods, openTarget, type UpgradeTarget } from "./target.ts"
 import { describeVoterChange } from "./voters.ts"
 
 interface UpgradeOptions extends GateOptions {
@@ -32,10 +41,9 @@ interface UpgradeOptions extends GateOptions {
  */
 export async function upgradeProject(options: UpgradeOptions): Promise<void> {
   process.env["TZ"] = "UTC" // replicas always run in UTC
-  const { restart: template, timeoutMs } = options
   announceDeployment(options.manifest)
   const manifest = readManifest(options.manifest)
-  checkRestartTemplate(template, manifest)
+  checkRestartTemplate(options.restart, manifest)
   const target = await openTarget(manifest, options)
   await using _ = target.groups
   const { groups, added } = await planUpgrade(target)
@@ -47,6 +55,18 @@ export async function upgradeProject(options: UpgradeOptions): Promise<void> {
     await checkClassChanges(group, { old: options.old, project: target.project.actors })
   }
   warnOfOtherEngine(groups)
+  await rescuingErased(options.dryRun ? [] : groups, options.old, () =>
+    upgrade(manifest, target, { groups, added }, options),
+  )
+}
+
+async function upgrade(
+  manifest: Manifest,
+  target: UpgradeTarget,
+  { groups, added }: UpgradePlan,
+  options: UpgradeOptions,
+): Promise<void> {
+  const { restart: template, timeoutMs } = options
   await runGate(groups, options)
   await checkLeavingClasses(groups, target)
   const surged = options.surge ? chooseSurgeGroups(groups, target) : []

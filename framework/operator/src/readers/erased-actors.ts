@@ -52,7 +52,8 @@ export async function* downloadLatestSnapshot(access: SurveyedPartition): AsyncG
   const quorum = { votes: mode.quorum, holders: Math.max(mode.quorum, codingOf(mode)?.data ?? 1) }
   const roster = survey.rosters[log.partition] as Roster // the survey has each partition's
   const scanner = new CheckpointCertificateScanner({ from: after + 1, roster, quorum })
-  if (after > 0) await readLog(access, after, (entries) => scanner.read(entries))
+  // Shards can be read before enough voters hold them to count as durable.
+  if (after > 0 || mode.storage === "shards") await readLog(access, after, (entries) => scanner.read(entries))
   const { durable, holders } = scanner
   if (durable === undefined && after > 0) throw new SnapshotFailed("the log certifies no checkpoint")
   const running = holders.filter((name) => !survey.silent.includes(name))
@@ -76,6 +77,12 @@ export function erasedActorsIn(
   })
 }
 
+export interface ReplayOrigin {
+  readonly snapshot?: AsyncIterable<SnapshotRecord>
+  /** A copy of the entries that follow the snapshot. It is read twice, and the log continues it. */
+  readonly entries?: AsyncIterable<ReadonlyArray<Entry>>
+}
+
 /**
  * Replays the log with these classes, from a snapshot or else from its start. Returns the actors that its checkpoints have
  * erased, or that the next one will. Holds the partition's actors in memory.
@@ -83,7 +90,7 @@ export function erasedActorsIn(
 export async function replayErasures(
   access: SurveyedPartition,
   actors: ReadonlyArray<ActorClass>,
-  snapshot: AsyncIterable<SnapshotRecord> | undefined,
+  { snapshot, entries: copy }: ReplayOrigin,
   cpuMsMax?: number,
 ): Promise<ReadonlyArray<Erasure>> {
   const { connection, log, mode } = access
@@ -109,8 +116,8 @@ export async function replayErasures(
     { votes: mode.quorum, checkpoint: await checkpointOf(snapshot), builds: await possibleBuildsOf(actors) },
   )
   using trial = new Trial(cpuMsMax)
-  await readLog(access, replay.seq, (entries) => replay.survey(entries))
-  await readLog(access, replay.seq, (entries) => trial.run(() => replay.execute(entries)))
+  await readLog(access, replay.seq, (entries) => replay.survey(entries), copy)
+  await readLog(access, replay.seq, (entries) => trial.run(() => replay.execute(entries)), copy)
   return trial.run(() => replay.finish())
 }
 
@@ -131,17 +138,22 @@ async function readLog(
   { connection, log, survey }: SurveyedPartition,
   after: number,
   read: (entries: ReadonlyArray<Entry>) => void,
+  copy?: ReplayOrigin["entries"],
 ): Promise<void> {
   const end = survey.logs.find(({ partition }) => partition === log.partition)?.lastSeq ?? 0
+  const take = (entries: ReadonlyArray<Entry>): void => {
+    if ((entries[0]?.seq ?? 0) > after + 1)
+      throw new SnapshotFailed(`the log no longer has entry ${after + 1}`)
+    read(entries.filter(({ seq }) => seq > after && seq <= end))
+    after = Math.max(after, entries.at(-1)?.seq ?? 0)
+  }
+  for await (const entries of copy ?? []) take(entries)
   if (after >= end) return
   const { promise, resolve, reject } = Promise.withResolvers<void>()
   const timer = setTimeout(() => reject(new SnapshotFailed("the log cannot be read")), SILENCE_MS_MAX)
   const onEntries = (entries: ReadonlyArray<Entry>): void => {
     try {
-      if ((entries[0]?.seq ?? 0) > after + 1)
-        throw new SnapshotFailed(`the log no longer has entry ${after + 1}`)
-      read(entries.filter(({ seq }) => seq > after && seq <= end))
-      after = Math.max(after, entries.at(-1)?.seq ?? 0)
+      take(entries)
       timer.refresh()
       if (after >= end) resolve()
     } catch (cause) {

@@ -93,6 +93,7 @@ export {
   downloadLatestSnapshot,
   erasedActorsIn,
   replayErasures,
+  type ReplayOrigin,
   type SurveyedPartition,
   votingPartitionsOf,
 } from "./erased-actors.ts"

@@ -1,0 +1,96 @@
+import { appendFileSync, mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { basename, join } from "node:path"
+import {
+  downloadLatestSnapshot,
+  type SurveyedPartition,
+  votingPartitionsOf,
+} from "@lockstep/operator/readers"
+import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
+import { record, recordingIn } from "../rescue/recording.ts"
+import { describeErasure, erasedNamesIn, findErasures, lineOf } from "../rescue/rescue.ts"
+import { printStderr } from "../subcommand.ts"
+import { printable } from "../terminal.ts"
+import { mayErase } from "./erasure-check.ts"
+import { type GroupUpgrade, refusal } from "./plan.ts"
+import { loadRunningBuild } from "./running-build.ts"
+
+/**
+ * Runs an upgrade, and rebuilds the actors that the old version erases meanwhile. The gate cannot foresee the calls that
+ * follow it, and nothing can keep that version from its checkpoints.
+ */
+export async function rescuingErased(
+  all: ReadonlyArray<GroupUpgrade>,
+  old: string | undefined,
+  upgrade: () => Promise<void>,
+): Promise<void> {
+  const groups = all.filter(mayErase)
+  if (groups.length === 0) return await upgrade()
+  const folder = mkdtempSync(join(tmpdir(), "lockstep-upgrade-"))
+  const recordings: Array<Disposable> = []
+  try {
+    for (const group of groups)
+      for (const partition of await partitionsOf(group)) recordings.push(await record(partition, folder))
+  } catch (cause) {
+    for (const one of recordings) one[Symbol.dispose]()
+    rmSync(folder, { recursive: true })
+    throw refusal(
+      `could not copy the checkpoints to ${tmpdir()}, in case the old version erases an actor: ${errorMessageOf(cause)}`,
+      "check lockstep status and the free space in TMPDIR, then run the same command again",
+    )
+  }
+  printStderr(
+    `Recording the logs in ${folder} until the upgrade ends, in case the old version erases an actor.`,
+  )
+  const [upgraded] = await Promise.allSettled([upgrade()])
+  const failure = await rescue(groups, old, folder).catch(
+    (cause: unknown) =>
+      new Failure(
+        "unfinished",
+        `the old version may have erased actors: ${errorMessageOf(cause)}.`,
+        `run lockstep rescue --from ${folder} --old <the old module>, and then delete that folder`,
+      ),
+  )
+  for (const one of recordings) one[Symbol.dispose]()
+  if (upgraded.status === "rejected") {
+    if (failure !== undefined) printStderr(`Warning: ${failure.message} Next: ${failure.next}`)
+    throw upgraded.reason
+  }
+  if (failure !== undefined) throw failure
+}
+
+/** Deletes the folder unless it throws. */
+async function rescue(
+  groups: ReadonlyArray<GroupUpgrade>,
+  old: string | undefined,
+  folder: string,
+): Promise<Failure | undefined> {
+  const file = `${basename(folder)}.jsonl`
+  let count = 0
+  for (const group of groups)
+    for (const partition of await partitionsOf(group)) {
+      const before = await erasedNamesIn(recordingIn(folder, partition)?.snapshot)
+      const erased = await erasedNamesIn(downloadLatestSnapshot(partition))
+      if ([...erased].every((name) => before.has(name))) continue
+      const { actors } = (await loadRunningBuild(group, old)) ?? group.candidate
+      for (const [name, erasure] of await findErasures(partition, actors, folder)) {
+        if (before.has(name) || !erased.has(name)) continue
+        if (erasure === undefined) throw new Error(printable(`the replay has not met the erasure of ${name}`))
+        appendFileSync(file, lineOf(erasure), { mode: 0o600, flush: true })
+        printStderr(describeErasure(name, erasure))
+        count++
+      }
+    }
+  rmSync(folder, { recursive: true })
+  if (count === 0) return undefined
+  return new Failure(
+    "unfinished",
+    `the old version has erased ${formatCountOf(count, "actor")}. ${file} has the last state of each.`,
+    `once the new version runs, check the file, and run lockstep import --overwrite ${file}`,
+  )
+}
+
+async function partitionsOf({ deployment }: GroupUpgrade): Promise<ReadonlyArray<SurveyedPartition>> {
+  const { connection, classes } = deployment
+  return votingPartitionsOf({ connection, mode: classes.mode, survey: await deployment.survey() })
+}
