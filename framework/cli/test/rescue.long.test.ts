@@ -79,7 +79,7 @@ it("a bad release suspends 1,000 runs in a signed group, the next resumes them, 
 
   const shown = await lockstep(`runs show ${id}`)
   expect(shown).toMatch(
-    /input +\(\{ cents: 5, from: 'payer', to: 'a' \}\)\nstate +suspended\nreason .* TypeError/,
+    /input +\(\{ from: 'payer', to: 'a', cents: 5 \}\)\nstate +suspended\nreason .* TypeError/,
   )
   expect(shown).toMatch(/arguments +\(-5\)\n +result +\d+\n.*until.*\n +condition +\(\) => this.isOpen/)
   const resumed = await lockstep("runs resume --workflow Desk.transfer")
