@@ -114,7 +114,8 @@ it.for([
 
   const rest = await Readable.from({ [Symbol.asyncIterator]: () => listing }).toArray()
   expect([firstKey.value, ...rest].map(String).toSorted()).toEqual(KEYS)
-  pages.push(await idleDynamic.keys("Meter", { cursor: pages.at(-1)?.cursor }))
+  do pages.push(await idleDynamic.keys("Meter", { cursor: pages.at(-1)?.cursor }))
+  while (pages.at(-1)?.cursor !== undefined) // a slow page ends early
   expect(pages.flatMap(({ keys }) => keys).toSorted()).toEqual(KEYS)
   await expect(dynamic.keys("Meter", { cursor: cursorOfFirstRelease })).rejects.toThrow(
     "the cursor is not from",
