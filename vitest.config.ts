@@ -45,10 +45,18 @@ const bundled = (test: TestUserConfig): ViteUserConfig => ({
 const suite = process.env["TEST_SUITE"]
 const files = suite === undefined ? TEST_FILES : filesOf(suite)
 const hosts = suite === undefined ? ["test/hosts/**/*.hosts.test.ts"] : []
-const { pure = [], alone = [], unbundled = [], real = [], long = [] } = Object.groupBy(files, projectOf)
+const {
+  pure = [],
+  alone = [],
+  unbundled = [],
+  real = [],
+  long = [],
+  heavy = [],
+} = Object.groupBy(files, projectOf)
 
 /** A project is a way to run a file. It does not depend on the file's suite. */
-function projectOf(file: string): "pure" | "alone" | "unbundled" | "real" | "long" {
+function projectOf(file: string): "pure" | "alone" | "unbundled" | "real" | "long" | "heavy" {
+  if (file === "test/e2e/shop-split.long.test.ts") return "heavy"
   if (isLong(file)) return "long"
   if (/^framework\/actor\/test\/(actors-twice|guard|temporal)\.test/.test(file)) return "alone"
   // The tests of these packages start neither servers nor processes.
@@ -115,6 +123,8 @@ export default defineConfig({
       { ...source, test: { name: "unbundled", include: unbundled, ...waiting } },
       bundled({ name: "real", include: real, isolate: false, ...waiting }),
       bundled({ name: "long", include: long, ...waiting, testTimeout: 300_000 }),
+      // This file keeps two cores busy by itself, so it runs after all others.
+      bundled({ name: "heavy", include: heavy, ...waiting, sequence: { groupOrder: 3 } }),
       // These tests need root. Only `npm run test:hosts` runs them.
       {
         ...source,
