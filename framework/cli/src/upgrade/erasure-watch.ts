@@ -36,7 +36,7 @@ export async function rescuingErased(
     rmSync(folder, { recursive: true })
     throw refusal(
       `could not copy the checkpoints to ${tmpdir()}, in case the old version erases an actor: ${errorMessageOf(cause)}`,
-      "check lockstep status and the free space in TMPDIR, then run the same command again",
+      "check lockstep status and the free space in TMPDIR, then run the same command again. Or stop the callers, and pass --skip-recording",
     )
   }
   printStderr(

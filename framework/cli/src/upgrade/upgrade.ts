@@ -33,6 +33,7 @@ interface UpgradeOptions extends GateOptions {
   readonly surge: boolean
   readonly timeoutMs: number
   readonly dryRun: boolean
+  readonly skipRecording?: boolean
 }
 
 /**
@@ -55,7 +56,7 @@ export async function upgradeProject(options: UpgradeOptions): Promise<void> {
     await checkClassChanges(group, { old: options.old, project: target.project.actors })
   }
   warnOfOtherEngine(groups)
-  await rescuingErased(options.dryRun ? [] : groups, options.old, () =>
+  await rescuingErased(options.dryRun || options.skipRecording === true ? [] : groups, options.old, () =>
     upgrade(manifest, target, { groups, added }, options),
   )
 }
