@@ -1,13 +1,15 @@
-import { decode, encode, encodeState, LEGACY_FORM, NESTING_DEPTH_MAX, Unsupported } from "@lockstep/core"
+import {
+  decode,
+  encode,
+  encodeState,
+  LEGACY_FORM,
+  NESTING_DEPTH_MAX,
+  Unsupported,
+  invariant,
+} from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import type { ResidentActor } from "./resident-actor.ts"
-import {
-  type ActorDecodedFromRow,
-  actorFromFields,
-  actorFromState,
-  encodeActorRow,
-  FrozenActor,
-} from "./row.ts"
+import { actorFromFields, actorFromState, encodeActorRow, FrozenActor } from "./row.ts"
 
 // These functions handle a state that the encoder of execution rules 2 to 4 refuses. Their results may never change,
 // because replicas of Lockstep 0.2.0 vote on the same entries.
@@ -16,13 +18,14 @@ import {
  * Returns the instance that a checkpoint stores and keeps in the actor's place. Shared objects are duplicated, keys are
  * sorted, and each Buffer becomes a Uint8Array. If that does not help, the actor is erased: only a reason remains.
  */
-export function repairOrErase(definition: ActorDefinition, { actor, answers }: ActorDecodedFromRow): object {
+export const repairOrErase: Repair = (definition, resident, onErased) => {
+  const { actor, answers } = resident
   const repaired = repair(definition, actor) ?? actor
   const row = encodeActorRow(definition.version, { actor: repaired, answers }, LEGACY_FORM)
-  return row instanceof Unsupported ? new FrozenActor(row.message) : repaired
+  return row instanceof Unsupported ? erase(definition, resident, row.message, onErased) : repaired
 }
 
-/** The salvaged row of an actor that a checkpoint erases. */
+/** The salvaged row of an actor that these rules erase. */
 export interface ErasedActor {
   readonly type: string
   readonly key: string
@@ -30,27 +33,41 @@ export interface ErasedActor {
   readonly row: Uint8Array
   /** The path of the first value that was not data. */
   readonly loss: string | undefined
+  /** Whether the row has the changes of a command that overflowed the stack. */
+  readonly hasOverflowed: boolean
 }
 
-export type Repair = (definition: ActorDefinition, resident: ResidentActor) => object
+export type ErasureListener = (actor: ErasedActor) => void
+export type Repair = (
+  definition: ActorDefinition,
+  resident: ResidentActor,
+  onErased: ErasureListener,
+) => object
 
-/** Returns a {@link repairOrErase} for an operator's replay, which salvages each actor before it is erased. */
-export function repairOrRescue(onErased: (actor: ErasedActor) => void): Repair {
-  return (definition, resident) => {
-    let kept: object = new FrozenActor(
-      "a getter or a proxy in its state throws, which stops the partition instead",
-    )
-    try {
-      kept = repairOrErase(definition, resident)
-    } catch {
-      // Replicas fail at this checkpoint.
-    }
-    if (!(kept instanceof FrozenActor)) return kept
-    let loss: string | undefined
-    const row = resident.salvagedRow(definition, (_, _key, { path }) => (loss = path))
-    onErased({ type: definition.type, key: resident.key, reason: kept.reason, row, loss })
-    return kept
+/** Like {@link repairOrErase}, for an operator's replay, which goes on where replicas fail. */
+export const repairOrRescue: Repair = (definition, resident, onErased) => {
+  try {
+    return repairOrErase(definition, resident, onErased)
+  } catch {
+    const reason = "a getter or a proxy in its state throws, which stops the partition instead"
+    return erase(definition, resident, reason, onErased)
   }
+}
+
+function erase(
+  { type, version, values }: ActorDefinition,
+  resident: ResidentActor,
+  reason: string,
+  onErased: ErasureListener,
+): FrozenActor {
+  let loss: string | undefined
+  const row = encodeActorRow(version, resident, values.wire, {
+    accepts: "losses",
+    onEncoded: (encoded) => (loss = encoded.loss?.path),
+  })
+  invariant(!(row instanceof Unsupported), "a salvage never fails")
+  onErased({ type, key: resident.key, reason, row, loss, hasOverflowed: reason === NO_SNAPSHOT })
+  return new FrozenActor(reason)
 }
 
 function repair(definition: ActorDefinition, actor: object): object | undefined {
@@ -86,12 +103,16 @@ function countValues(value: unknown, known: Map<object, number>, depth: number):
 }
 
 /** Takes the journal's snapshot of a state. Returns a function that restores the actor, or else erases it. */
-export function cloneOrErase(definition: ActorDefinition, actor: object): () => object {
+export function cloneOrErase(
+  definition: ActorDefinition,
+  resident: ResidentActor,
+  onErased: ErasureListener,
+): () => object {
   try {
-    const fields = structuredClone({ ...actor })
+    const fields = structuredClone({ ...resident.actor })
     return () => actorFromFields(definition, { ...fields })
   } catch {
-    return () => new FrozenActor(NO_SNAPSHOT)
+    return () => erase(definition, resident, NO_SNAPSHOT, onErased)
   }
 }
 

@@ -1,3 +1,5 @@
+import { appendFileSync, globSync } from "node:fs"
+import { dirname } from "node:path"
 import { GroupName, Partition } from "@lockstep/core"
 import { openConnection, truncateLog, updateStream } from "@lockstep/nats"
 import { connectDynamic } from "lockstep/dynamic"
@@ -73,7 +75,11 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   await restart()
   await expect(add("Old", 5)).rejects.toMatchObject({ code: "StateUnsupported" })
   const { stdout: findings } = await bank.project.run("doctor")
-  for (const found of ['has erased Old "ada"', 'a value of New "ada" was not data'])
+  for (const found of [
+    "still follows the execution rules",
+    'has erased Old "ada"',
+    'a value of New "ada" was not data',
+  ])
     expect(findings.replaceAll(/\s+/g, " ")).toContain(found)
 
   expect(await bank.project.run("rescue", "--from", "after.backup")).toMatchObject({ code: 1, stdout: "" })
@@ -85,6 +91,9 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   await bank.succeed("import", "--overwrite", "rescued.jsonl")
   expect([await add("Old", 1), await add("New", 1)]).toEqual([121, 101])
   expect(await bank.succeed("rescue")).toBe("")
+
+  const [saved = ""] = globSync(bank.project.path("**/*-r0.erased-1"))
+  appendFileSync(saved, "\ntorn li")
 
   // This call follows the gate, and the log loses it before the upgrade ends.
   const home = process.cwd()
@@ -102,6 +111,13 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
     await truncateLog(connection, { group: GroupName("bank"), partition: Partition(0) }, lastSeq)
   }).catch(String)
   expect(failure).toContain("has erased 1 actor")
+  const from = ["--from", dirname(saved)]
+  expect(await bank.project.run("rescue")).toMatchObject({ code: 1, stdout: "" })
+  expect(JSON.parse(await bank.succeed("rescue", ...from))).toMatchObject({
+    key: "bob",
+    state: { balance: 7 },
+  })
   await bank.succeed("import", "--overwrite", /\S+\.jsonl/.exec(String(failure))?.[0] ?? "")
   expect([(await client.call("Old", "bob", "add", [1])).result, await add("Old", 1)]).toEqual([8, 122])
+  expect(await bank.succeed("rescue", ...from)).toBe("")
 }, 400_000)

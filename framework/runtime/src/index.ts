@@ -102,4 +102,5 @@ export { allPeersSubject, OPERATOR_PEER, senderOfPeerSubject, voteSenderOf } fro
 export { CheckpointTransfers } from "./transport/transfers.ts"
 export { replicaSupports } from "./reports/replica-capabilities.ts"
 export { openSqlite } from "./storage/sqlite.ts"
+export { readErased } from "./storage/erased-file.ts"
 export { provenQuorumOf } from "./client/contract-watch.ts"

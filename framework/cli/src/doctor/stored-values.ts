@@ -27,6 +27,16 @@ export async function checkStoredValues(
       remedy:
         "before a restart or a backup, run lockstep rescue, which names and saves such actors (docs/operating/erased-actors.md)",
     })
+  else if (
+    survey.replicas.some((replica) =>
+      replica.partitions.some((one) => one.caughtUp && (one.semantics ?? 5) < 5),
+    )
+  )
+    found.push({
+      found: `group ${survey.group} still follows the execution rules of an earlier version, which may erase an actor`,
+      remedy:
+        "run this version of Lockstep on every voter, or replace those that cannot run (docs/operating/erased-actors.md)",
+    })
   const remedy =
     "stop lockstep truncate, do not compact, and run lockstep rescue (docs/operating/erased-actors.md). After the import, the next checkpoint or backup ends this warning"
   let isComplete = false

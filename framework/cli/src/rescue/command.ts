@@ -9,7 +9,7 @@ export const rescueCommand = Command.make(
     old: optionalFlag("old", "Path of the actors module that ran at the time (default: the manifest's)"),
     from: optionalFlag(
       "from",
-      "Replay from this backup from before the erasure, or from an upgrade's recording (default: from the log's start)",
+      "A folder with *.erased-1 files, a backup from before the erasure, or an upgrade's recording (default: replay the whole log)",
     ),
     timeout: timeoutFlag,
   },

@@ -32,10 +32,7 @@ export async function record(partition: SurveyedPartition, folder: string): Prom
 }
 
 /** Returns undefined unless `folder` has a recording of the partition. */
-export function recordingIn(
-  folder: string,
-  partition: SurveyedPartition,
-): Required<ReplayOrigin> | undefined {
+export function recordingIn(folder: string, partition: SurveyedPartition): ReplayOrigin | undefined {
   const { checkpoint, log } = filesOf(partition, folder)
   if (!existsSync(log)) return undefined
   return { snapshot: framesIn<SnapshotRecord>(checkpoint), entries: framesIn<Array<Entry>>(log) }

@@ -1,3 +1,4 @@
+import { statSync } from "node:fs"
 import { resolve } from "node:path"
 import { type ActorClass, defineActor, rowContentsOf } from "@lockstep/actor"
 import { invariant } from "@lockstep/core"
@@ -11,7 +12,7 @@ import {
 } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import type { Erasure } from "@lockstep/replication"
-import type { SnapshotRecord } from "@lockstep/runtime"
+import { readErased, type SnapshotRecord } from "@lockstep/runtime"
 import { stringifyJson } from "@lockstep/runtime/dynamic"
 import { readArchive } from "../backup/archive.ts"
 import { annotationsOf } from "../data/exact-state.ts"
@@ -70,7 +71,7 @@ export async function rescueActors(options: RescueOptions): Promise<void> {
 }
 
 const NEXT =
-  "pass --from a backup from before the erasure, and --old the code of that time (docs/operating/erased-actors.md)"
+  "pass --from a folder with a replica's *.erased-1 files. Without those, pass a backup from before the erasure, and --old the code of that time (docs/operating/erased-actors.md)"
 
 /** Returns the actors that are erased, or will be. An actor that has been overwritten since is left out. */
 export async function findErasures(
@@ -83,7 +84,7 @@ export async function findErasures(
   const isWhole = partition.survey.logs[partition.log.partition]?.firstSeq === 1
   let start: ReplayOrigin = { snapshot: downloadLatestSnapshot(partition) }
   if (found.size > 0 && from !== undefined)
-    start = recordingIn(from, partition) ?? { snapshot: snapshotIn(from, partition) }
+    start = recordingIn(from, partition) ?? (await originIn(from, partition))
   else if (found.size > 0 && isWhole) start = {}
   for (const erasure of await replayErasures(partition, actors, start))
     if (erasure.isOverwritten) found.delete(nameOf(erasure))
@@ -96,6 +97,15 @@ export async function erasedNamesIn(snapshot: ReplayOrigin["snapshot"]): Promise
   for await (const record of snapshot ?? [])
     for (const actor of erasedActorsIn(record)) names.add(nameOf(actor))
   return names
+}
+
+async function originIn(from: string, partition: SurveyedPartition): Promise<ReplayOrigin> {
+  if (!statSync(from).isDirectory()) return { snapshot: snapshotIn(from, partition) }
+  const saved = Array.from(await readErased(from, partition.log.group), (one) => ({
+    ...one,
+    isSameBuild: true,
+  }))
+  return { snapshot: downloadLatestSnapshot(partition), saved }
 }
 
 async function* snapshotIn(archive: string, { log }: SurveyedPartition): AsyncGenerator<SnapshotRecord> {
@@ -117,11 +127,12 @@ export function lineOf({ type, key, row }: Erasure): string {
 
 export function describeErasure(name: string, erasure: Erasure | undefined): string {
   if (erasure === undefined) return printable(`${name} is erased, but the replay has not met that.`)
-  const { seq, loss, isSameBuild } = erasure
+  const { seq, loss, hasOverflowed, isSameBuild } = erasure
   const parts = [
     name,
-    seq === undefined ? "cannot be stored by the next checkpoint." : `was erased at entry ${seq}.`,
+    seq === undefined ? "cannot be stored by the next checkpoint." : `was erased no later than entry ${seq}.`,
     loss && `Check ${loss}, which was not data.`,
+    hasOverflowed && "Undo the changes of its last command, which overflowed the stack.",
     !isSameBuild && "Check all its fields, because the group ran other code than this replay.",
   ]
   return printable(parts.filter(Boolean).join(" "))

@@ -81,6 +81,8 @@ export interface ReplayOrigin {
   readonly snapshot?: AsyncIterable<SnapshotRecord>
   /** A copy of the entries that follow the snapshot. It is read twice, and the log continues it. */
   readonly entries?: AsyncIterable<ReadonlyArray<Entry>>
+  /** The erasures that replicas have saved, which may precede the snapshot. */
+  readonly saved?: ReadonlyArray<Erasure>
 }
 
 /**
@@ -90,7 +92,7 @@ export interface ReplayOrigin {
 export async function replayErasures(
   access: SurveyedPartition,
   actors: ReadonlyArray<ActorClass>,
-  { snapshot, entries: copy }: ReplayOrigin,
+  { snapshot, entries: copy, saved }: ReplayOrigin,
   cpuMsMax?: number,
 ): Promise<ReadonlyArray<Erasure>> {
   const { connection, log, mode } = access
@@ -118,7 +120,7 @@ export async function replayErasures(
   using trial = new Trial(cpuMsMax)
   await readLog(access, replay.seq, (entries) => replay.survey(entries), copy)
   await readLog(access, replay.seq, (entries) => trial.run(() => replay.execute(entries)), copy)
-  return trial.run(() => replay.finish())
+  return trial.run(() => replay.finish(saved))
 }
 
 async function checkpointOf(

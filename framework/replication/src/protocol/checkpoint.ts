@@ -1,3 +1,4 @@
+import type { ErasedActor } from "@lockstep/actor"
 import { type Digest, type ReplicaId, type StateTree } from "@lockstep/core"
 
 /**
@@ -154,7 +155,12 @@ export type CheckpointInput =
 
 export type CheckpointOutput =
   /** Write these changes atomically, then report `Persisted`. Repeat a failed write, alone or with later changes. */
-  | { readonly _tag: "Persist"; readonly changes: CheckpointChanges }
+  | {
+      readonly _tag: "Persist"
+      readonly changes: CheckpointChanges
+      /** The actors that earlier execution rules have erased. Save them durably first. */
+      readonly erased?: ReadonlyArray<ErasedActor>
+    }
   /**
    * The checkpoint for `Compact` request `id` is on disk, at journal position `position`. The I/O layer erases
    * all older checkpoints, and the journal up to and including that position. `caveat` says why the replica

@@ -135,6 +135,8 @@ export interface ReplicaStatus extends CommonReplicaStatus, LogStatus, Checkpoin
   readonly rateLimits?: () => ReadonlyArray<RateLimitStatus>
   /** The execution before which the replica has stopped, until the group decides whether to skip it. */
   readonly stuck?: StuckStatus | undefined
+  /** The version of the execution rules that a state machine's log has reached. */
+  readonly semantics?: number | undefined
   /** @internal No incarnation of this replica has finished an entry from this position on. */
   readonly provenFrom?: number | undefined
   /** Returns the methods that are refused at the given Unix time, because their calls have been stuck. */

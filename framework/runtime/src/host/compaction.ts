@@ -81,7 +81,6 @@ export class ReplicaCompaction {
       .then((caveats) => (current.caveats = caveat === undefined ? caveats : [caveat, ...caveats]))
   }
 
-  /** Returns the files that belong to another log, or that are evidence of a divergence. */
   #filesPutAside(dataDir: string): ReadonlyArray<string> {
     return partitionFilesIn(dataDir, this.#place)
       .filter(isPutAside)

@@ -19,6 +19,7 @@ import {
   type ReplicationMode,
 } from "@lockstep/replication"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
+import { saveErased } from "../storage/erased-file.ts"
 import { SalvageFile } from "../storage/salvage-file.ts"
 import { ReplicaCompaction } from "./compaction.ts"
 import { announceShutdownToPeers, finishRequests } from "./departure.ts"
@@ -61,6 +62,7 @@ export class ReplicaHost {
   readonly salvageFile: SalvageFile
   /** Undefined unless the replica could split the partition. */
   readonly divider: PartitionDivider | undefined
+  readonly #dataDir: string | undefined
   readonly #oldCallers: OldCallers
   #protocol: ReplicaProtocol
   readonly #parts: ReplicaComponents
@@ -103,10 +105,11 @@ export class ReplicaHost {
     this.#times = times
     this.#disk = started.disk
     this.#ahead = started.ahead
-    const [actorClass] = options.actors
-    invariant(actorClass !== undefined, "a host must have at least one actor class")
-    const mode = validatedReplicationModeOf(actorClass, group)
+    const { traceKeys = false, truncateMarginEntries } = options
+    invariant(options.actors[0] !== undefined, "a host must have at least one actor class")
+    const mode = validatedReplicationModeOf(options.actors[0], group)
     const replications = new ReplicationTracer(place, mode.traits)
+    this.#dataDir = options.dataDir
     this.salvageFile = new SalvageFile(options.dataDir, place)
     const onEvent = (this.#onEvent = (event) => {
       if (event.event === "salvaged") this.salvageFile.add(event)
@@ -115,7 +118,6 @@ export class ReplicaHost {
       notifyListener(options.onEvent, event)
     })
     const onInput = (input: ReplicaInput): void => this.#step(input)
-    const { traceKeys = false, truncateMarginEntries } = options
     if (mode.traits.executes === "all" && usesMessaging(definitions))
       this.#claims = createSpanClaims(connection, place, this.#currentStatus)
     const executed = { mode, definitions, build: build.digest, traceKeys, share: this.#share, ...place }
@@ -449,7 +451,8 @@ export class ReplicaHost {
     }
   }
 
-  #persist({ changes }: ReplicaOutput & { readonly _tag: "Persist" }): void {
+  #persist({ changes, erased = [] }: ReplicaOutput & { readonly _tag: "Persist" }): void {
+    if (erased.length > 0) saveErased(this.#dataDir, this.#place, erased, this.#protocol.status.applied)
     this.#largeActors.observeCheckpoint(changes)
     this.divider?.taken(changes)
     requirePart(this.#parts.checkpoints).persist(changes)

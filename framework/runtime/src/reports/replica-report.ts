@@ -139,6 +139,8 @@ export function partitionReportOf(
     lostLog: status.lostLog,
     // The active build, if the log records one.
     build: build && { ...build, stated: build.stated.slice(0, 8), own: build.own?.slice(0, 8) },
+    // The version of a state machine's execution rules. Absent before 0.3.0.
+    semantics: status.semantics,
     repeated: status.repeated,
     malformed: status.malformed,
     quorums: status.quorums?.(),

@@ -12,7 +12,9 @@ export function partitionFilesIn(directory: string | undefined, of: ReplicaLocat
   return names.filter((name) => name.startsWith(`${fileStemOf(of)}.`))
 }
 
-/** Whether a file belongs to an earlier log, or is evidence of a divergence. Only an operator deletes those. */
+export const ERASED_SUFFIX = ".erased-1"
+
+/** Whether a file belongs to an earlier log, or is evidence of a divergence or an erasure. Only an operator deletes those. */
 export function isPutAside(name: string): boolean {
-  return /\.(sqlite|journal)\.(of|diverged-at)-/.test(name)
+  return /\.(sqlite|journal)\.(of|diverged-at)-/.test(name) || name.endsWith(ERASED_SUFFIX)
 }

@@ -137,6 +137,7 @@ const ReplicaReportSchema = z.looseObject({
       actors: z.number(),
       chain: z.string(),
       role: z.string(),
+      semantics: z.int().optional(),
       waits: z.string().optional(),
       halted: z.looseObject({ reason: z.string(), detail: z.string() }).optional(),
       rateLimits: z

@@ -14,9 +14,9 @@ import type { StateMachineReplicaOptions } from "./options.ts"
 import { PartitionState } from "./partition-state.ts"
 import { ReadAhead } from "./read-ahead.ts"
 
-/** An actor as it was when a checkpoint of execution rules 2 to 4 erased it. */
+/** An actor as it was when execution rules 2 to 4 erased it. */
 export interface Erasure extends ErasedActor {
-  /** The position of that checkpoint. Undefined if it is yet to come. */
+  /** A position by which that had happened. Undefined if no checkpoint has the erasure yet. */
   readonly seq: number | undefined
   /** False if the group has executed some of the replayed calls with another build. */
   readonly isSameBuild: boolean
@@ -45,13 +45,12 @@ export class ErasureReplay {
   readonly #ahead: ReadAhead
   /** The replicas that have attested a checkpoint, by its position, each with its hash of the log. */
   readonly #attested = new Map<number, Map<ReplicaId, string>>()
-  readonly #erased: Array<ErasedActor> = []
   readonly #erasures: Array<Erasure> = []
   #isSameBuild = true
 
   /** Throws WrongBuild if the classes cannot read the checkpoint. */
   constructor(options: StateMachineReplicaOptions, { votes, checkpoint, builds }: ReplayStart) {
-    const actors = new ActorTable({ ...options, repair: repairOrRescue((actor) => this.#erased.push(actor)) })
+    const actors = new ActorTable({ ...options, repair: repairOrRescue })
     const cursor = (this.#cursor = new LogCursor(options))
     const setup = { actors, cursor, votes, keepsCopies: true, shadow: { semantics: undefined } }
     this.#builds = builds
@@ -99,10 +98,10 @@ export class ErasureReplay {
     }
   }
 
-  /** Returns the past erasures in their order, and then those of the next checkpoint. */
-  finish(): ReadonlyArray<Erasure> {
+  /** Returns the `earlier` erasures, the replayed ones, and then those of the next checkpoint. */
+  finish(earlier: ReadonlyArray<Erasure> = []): ReadonlyArray<Erasure> {
     this.#checkpoint(undefined)
-    return this.#erasures.map((erasure) => {
+    return Array.from([...earlier, ...this.#erasures], (erasure) => {
       const row = this.#state.actors.read(erasure.type, erasure.key)
       return { ...erasure, isOverwritten: !(row instanceof Uint8Array) || erasureReasonOf(row) === undefined }
     })
@@ -112,7 +111,7 @@ export class ErasureReplay {
     this.#changes.mark(this.seq, this.#state.cutover.semantics)
     this.#changes.take()
     this.#state.cutover.rules.checkpointed()
-    for (const actor of this.#erased.splice(0))
+    for (const actor of this.#state.actors.takeErased())
       this.#erasures.push({ ...actor, seq, isSameBuild: this.#isSameBuild })
   }
 }

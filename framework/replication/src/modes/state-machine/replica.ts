@@ -160,6 +160,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       schema: schema.schema,
       waits: this.#reportedWaitReason,
       build: this.#cutover.status,
+      semantics: this.#cutover.semantics,
       // A replica that waits for a verdict could not see its own announcement. Any other first completes its
       // checkpoint, against which the next build checks its classes.
       mayLeave: stuck !== undefined || (this.#cutover.mayLeave && !this.#checkpoints.isTaking),
@@ -695,7 +696,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   #persist(complete: ReadonlyArray<CheckpointChanges>, outputs: Array<ReplicaOutput>): void {
     for (const changes of complete) {
       invariant(changes.seq <= this.#cursor.seq, "a checkpoint covers only entries that have been applied")
-      outputs.push({ _tag: "Persist", changes })
+      outputs.push({ _tag: "Persist", changes, erased: this.#state.actors.takeErased() })
       this.#attest(this.#checkpoints.attestation(changes.seq), outputs)
     }
     if (complete.length > 0) this.#handleAttestationResult(this.#checkpoints.compare(), outputs)

@@ -1,7 +1,7 @@
-import { Command, Replicated } from "@lockstep/actor"
+import { Command, Replicated, rowContentsOf } from "@lockstep/actor"
 import { ActorError, digest, ReplicaId } from "@lockstep/core"
 import { erasureCoded, STATE_MACHINE_ENTRIES, stateMachine } from "@lockstep/replication"
-import { describe, expect, it } from "vitest"
+import { describe, expect, it, vi } from "vitest"
 import { value } from "../../harness/call.ts"
 import { Cluster } from "../../harness/cluster.ts"
 
@@ -20,6 +20,16 @@ class Year {
   close(month: number): number {
     this.months[month] = "closed"
     return this.months.length
+  }
+
+  @Command()
+  hook(): void {
+    Object.assign(this, { onClose: () => {} })
+  }
+
+  @Command()
+  recurse(): number {
+    return this.recurse() + 1
   }
 
   /** Returns the rules of each call so far. */
@@ -104,4 +114,36 @@ it("counts no confirmation that a replica would miss if it started from a checkp
     probe(cluster)
   }
   expect(probe(cluster)).toBe("4444")
+})
+
+describe("while a voter keeps the log at the old rules", () => {
+  function erasedBy(act: (cluster: Cluster) => void) {
+    const cluster = oldGroup(3)
+    run(cluster, 5, r0, r1)
+    expect(cluster.replica(r0).status.semantics).toBe(4)
+    const step = vi.spyOn(cluster.node(r0), "step")
+    act(cluster)
+    const { erased } = step.mock.results.flatMap((one) => one.value).find(({ _tag }) => _tag === "Persist")
+    expect(erased).toHaveLength(1)
+    return { ...erased[0], ...rowContentsOf(erased[0].row) }
+  }
+
+  it("a replica saves the actor that its checkpoint erases", () => {
+    const erased = erasedBy((cluster) => [3, 4, 5].map((month) => cluster.call("close", "a", month)))
+    expect(Object.keys(erased.fields.months)).toEqual(["3", "4", "5"])
+  })
+
+  it("a replica saves the actor in which it cannot undo a stack overflow", () => {
+    const erased = erasedBy((cluster) => {
+      cluster.call("hook", "a")
+      cluster.advance(60_000)
+      cluster.call("close", "a", 0)
+      cluster.call("recurse", "a")
+    })
+    expect(erased).toMatchObject({
+      loss: "state.onClose",
+      hasOverflowed: true,
+      fields: { months: ["closed"] },
+    })
+  })
 })
