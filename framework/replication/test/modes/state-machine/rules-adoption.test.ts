@@ -2,6 +2,8 @@ import { Command, Replicated, rowContentsOf } from "@lockstep/actor"
 import { ActorError, digest, ReplicaId } from "@lockstep/core"
 import { erasureCoded, STATE_MACHINE_ENTRIES, stateMachine } from "@lockstep/replication"
 import { describe, expect, it, vi } from "vitest"
+import { runs } from "../../../../core/test/runs.ts"
+import { Random } from "../../../../testing/src/scheduler/random.ts"
 import { value } from "../../harness/call.ts"
 import { Cluster } from "../../harness/cluster.ts"
 
@@ -46,7 +48,7 @@ class Late extends ActorError {
 
 const [r0, r1, r2] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2")]
 
-function run(cluster: Cluster, semantics: number, ...names: ReadonlyArray<ReplicaId>): void {
+function restart(cluster: Cluster, semantics: number, name: ReplicaId): void {
   const id = digest(String(semantics))
   const build = {
     digest: id,
@@ -54,9 +56,14 @@ function run(cluster: Cluster, semantics: number, ...names: ReadonlyArray<Replic
     classes: new Map(),
     parts: new Map([["framework", String(semantics)]]),
   }
+  cluster.node(name).options = { semantics: 4, build }
+  cluster.restart(name)
+}
+
+function run(cluster: Cluster, semantics: number, ...names: ReadonlyArray<ReplicaId>): void {
   for (const name of names) {
-    cluster.node(name).options = { semantics: 4, build }
-    cluster.start(name)
+    restart(cluster, semantics, name)
+    cluster.run()
     cluster.advance(5000)
   }
 }
@@ -115,6 +122,37 @@ it("counts no confirmation that a replica would miss if it started from a checkp
   }
   expect(probe(cluster)).toBe("4444")
 })
+
+it("switches at the same entry on all replicas, however calls, reads, writes and crashes interleave", () => {
+  for (let seed = 0; seed < runs(200, 5); seed++) {
+    const random = new Random(seed)
+    const cluster = oldGroup(random.integer(1, 6))
+    let calls = 0
+    for (let step = 0; step < 120; step++) {
+      const name = random.pick([r0, r1, r2])
+      if (random.chance(0.08)) restart(cluster, 5, name)
+      else if (random.chance(0.2)) {
+        calls++
+        cluster.client.issue("probe", "a")
+        cluster.client.flush()
+        cluster.append()
+      } else if (random.chance(0.3)) cluster.node(name).sync()
+      else if (random.chance(0.2)) cluster.run([name, random.pick([r0, r1, r2])])
+      else cluster.read(name, random.integer(1, 5))
+    }
+    run(cluster, 5, r0, r1, r2)
+    const rules = probe(cluster)
+    expect(rules, `seed ${seed}`).toMatch(/^4*5+$/)
+    expect(rules).toHaveLength(calls + 1)
+    const attested = new Map<number, string>()
+    for (const entry of cluster.log.entries) {
+      const one = STATE_MACHINE_ENTRIES.read(entry)
+      if (one?._tag !== "Attestation") continue
+      expect(one.state, `seed ${seed}`).toBe(attested.get(one.seq) ?? one.state)
+      attested.set(one.seq, one.state)
+    }
+  }
+}, 300_000)
 
 describe("while a voter keeps the log at the old rules", () => {
   function erasedBy(act: (cluster: Cluster) => void) {
