@@ -30,7 +30,7 @@ export async function possibleBuildsOf(
 ): Promise<ReadonlyArray<Build>> {
   const { describeBuild } = await import("./build.ts")
   const builds: Array<Build> = []
-  for (let semantics = SEMANTICS_VERSION; semantics > LEGACY_SEMANTICS_VERSION; semantics--)
+  for (let semantics = SEMANTICS_VERSION; semantics >= LEGACY_SEMANTICS_VERSION; semantics--)
     builds.push(describeBuild(defineActors(actors), { determinism: "guarded", name, semantics }))
   return builds
 }
