@@ -1,12 +1,15 @@
-import { appendFileSync, globSync } from "node:fs"
+import { appendFileSync, globSync, mkdirSync } from "node:fs"
 import { dirname } from "node:path"
 import { GroupName, Partition } from "@lockstep/core"
 import { openConnection, truncateLog, updateStream } from "@lockstep/nats"
+import { votingPartitionsOf } from "@lockstep/operator/readers"
 import { connectDynamic } from "lockstep/dynamic"
 import { expect, it, onTestFinished } from "vitest"
 import { Deployment } from "../src/deployment/deployment.ts"
 import { connectionOptionsOf, operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
+import { record } from "../src/rescue/recording.ts"
+import { findErasures } from "../src/rescue/rescue.ts"
 import { checkErasures } from "../src/upgrade/erasure-check.ts"
 import { rescuingErased } from "../src/upgrade/erasure-watch.ts"
 import type { GroupUpgrade } from "../src/upgrade/plan.ts"
@@ -99,10 +102,20 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   const home = process.cwd()
   process.chdir(bank.project.path("."))
   onTestFinished(() => process.chdir(home))
+  const { mode, actors } = upgrade.deployment.classes
+  // Under traffic, the logs' ends in a survey are older than the replicas' reports.
+  const partitions = async () => {
+    const now = await bank.survey()
+    const logs = Array.from(now.logs, (log) => ({ ...log, lastSeq: 1 }))
+    return votingPartitionsOf({ connection, mode, survey: { ...now, logs } })
+  }
+  mkdirSync("killed")
+  const killed = await Promise.all((await partitions()).map((one) => record(one, "killed")))
   const failure = await rescuingErased([upgrade], undefined, async () => {
     await client.call("Old", "bob", "add", [7])
     await client.call("Old", "bob", "skip", [])
     await bank.succeed("backup", "upgrade.backup")
+    for (const one of killed) one[Symbol.dispose]()
     bank.supervisor.start("replica-r2")
     await bank.succeed("apply")
     const lastSeq = (await bank.survey()).logs[0]?.lastSeq ?? NaN
@@ -111,6 +124,8 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
     await truncateLog(connection, { group: GroupName("bank"), partition: Partition(0) }, lastSeq)
   }).catch(String)
   expect(failure).toContain("has erased 1 actor")
+  const [found] = await Promise.all((await partitions()).map((one) => findErasures(one, actors, "killed")))
+  expect(found?.get('Old "bob"')).toMatchObject({ isOverwritten: false })
   const from = ["--from", dirname(saved)]
   expect(await bank.project.run("rescue")).toMatchObject({ code: 1, stdout: "" })
   expect(JSON.parse(await bank.succeed("rescue", ...from))).toMatchObject({

@@ -129,7 +129,8 @@ export function* checkBuilds(
   manifest: Manifest,
   { replicas, rosters }: GroupStatusSnapshot,
 ): Generator<DoctorFinding> {
-  const remedy = "if no upgrade is running, run lockstep upgrade with the code that all replicas should run"
+  const remedy =
+    "if no upgrade is running, run lockstep upgrade with the code that all replicas should run. With erasure coding, restart them on it"
   const versions = Map.groupBy(replicas, ({ build, release }) =>
     release === undefined ? `build ${build}` : `build ${build} of release ${release}`,
   )

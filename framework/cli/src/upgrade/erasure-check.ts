@@ -1,16 +1,25 @@
 import { downloadLatestSnapshot, replayErasures, votingPartitionsOf } from "@lockstep/operator/readers"
 import { errorMessageOf, formatCountOf } from "@lockstep/operator/text"
-import type { CandidateBuild } from "@lockstep/runtime"
+import { type CandidateBuild, partitionReportIn } from "@lockstep/runtime"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { type GroupUpgrade, refusal } from "./plan.ts"
 
 const NAMED_MAX = 5
 
-/** Whether a state machine has a replica of 0.2.0 or earlier. Only later versions report salvages. */
+/** Whether a replica of 0.2.0 or earlier may still execute a state machine. Only later versions report salvages. */
 export function mayErase({ deployment, before }: GroupUpgrade): boolean {
-  const isVoted = deployment.classes.mode.traits.decides === "votes"
-  return isVoted && before.replicas.some(({ salvages }) => salvages === undefined)
+  const { traits, quorum } = deployment.classes.mode
+  const hasSwitched = before.rosters.every(
+    (_, partition) =>
+      before.replicas.filter((one) => (partitionReportIn(one, partition)?.semantics ?? 0) >= 5).length >=
+      quorum,
+  )
+  return (
+    traits.decides === "votes" &&
+    !hasSwitched &&
+    before.replicas.some(({ salvages }) => salvages === undefined)
+  )
 }
 
 /** Refuses an upgrade from execution rules 2 to 4 if its own checkpoint, which follows those rules, would erase an actor. */

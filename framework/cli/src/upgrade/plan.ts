@@ -144,7 +144,7 @@ export function checkRollable(group: GroupUpgrade): void {
   if (mode.storage === "shards")
     throw refusal(
       `${label}a group with erasure-coded checkpoints does not support rolling upgrades`,
-      "upgrade the group with the upgradeSchema() function instead (docs/guides/new-version.md)",
+      "upgrade the group with the upgradeSchema() function instead (docs/guides/new-version.md). If only Lockstep changes, restart the replicas one at a time (docs/operating/upgrading-lockstep.md)",
     )
 }
 

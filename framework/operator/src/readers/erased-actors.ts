@@ -46,9 +46,7 @@ export interface SurveyedPartition extends PartitionAccess {
 /** Downloads the latest checkpoint that a quorum has attested. Throws SnapshotFailed. */
 export async function* downloadLatestSnapshot(access: SurveyedPartition): AsyncGenerator<SnapshotRecord> {
   const { log, mode, survey } = access
-  // A liar could name a position after the last checkpoint.
-  const positions = survey.replicas.map((one) => partitionReportIn(one, log.partition)?.durable ?? 0)
-  const after = positions.toSorted((a, b) => b - a)[mode.quorum - 1] ?? 0
+  const after = reportedPositionOf(access, "durable")
   const quorum = { votes: mode.quorum, holders: Math.max(mode.quorum, codingOf(mode)?.data ?? 1) }
   const roster = survey.rosters[log.partition] as Roster // the survey has each partition's
   const scanner = new CheckpointCertificateScanner({ from: after + 1, roster, quorum })
@@ -65,6 +63,12 @@ export async function* downloadLatestSnapshot(access: SurveyedPartition): AsyncG
   )
 }
 
+/** Returns a position that a quorum has reached, because a liar could name one beyond the log. */
+function reportedPositionOf({ log, mode, survey }: SurveyedPartition, kind: "durable" | "applied"): number {
+  const positions = survey.replicas.map((one) => partitionReportIn(one, log.partition)?.[kind] ?? 0)
+  return positions.toSorted((a, b) => b - a)[mode.quorum - 1] ?? 0
+}
+
 /** Returns the erased actors in one record of a state machine's snapshot. */
 export function erasedActorsIn(
   record: SnapshotRecord,
@@ -79,7 +83,7 @@ export function erasedActorsIn(
 
 export interface ReplayOrigin {
   readonly snapshot?: AsyncIterable<SnapshotRecord>
-  /** A copy of the entries that follow the snapshot. It is read twice, and the log continues it. */
+  /** A copy of the entries that follow the snapshot. It is read twice, and the log continues it if it can. */
   readonly entries?: AsyncIterable<ReadonlyArray<Entry>>
   /** The erasures that replicas have saved, which may precede the snapshot. */
   readonly saved?: ReadonlyArray<Erasure>
@@ -120,7 +124,9 @@ export async function replayErasures(
   using trial = new Trial(cpuMsMax)
   await readLog(access, replay.seq, (entries) => replay.survey(entries), copy)
   await readLog(access, replay.seq, (entries) => trial.run(() => replay.execute(entries)), copy)
-  return trial.run(() => replay.finish(saved))
+  // If the copy has ended early, its last states may be outdated.
+  const isCurrent = replay.seq >= reportedPositionOf(access, "applied")
+  return trial.run(() => replay.finish(saved)).filter(({ seq }) => isCurrent || seq !== undefined)
 }
 
 async function checkpointOf(
@@ -137,12 +143,14 @@ async function checkpointOf(
 const SILENCE_MS_MAX = 15_000
 
 async function readLog(
-  { connection, log, survey }: SurveyedPartition,
+  access: SurveyedPartition,
   after: number,
   read: (entries: ReadonlyArray<Entry>) => void,
   copy?: ReplayOrigin["entries"],
 ): Promise<void> {
-  const end = survey.logs.find(({ partition }) => partition === log.partition)?.lastSeq ?? 0
+  const { connection, log, survey } = access
+  const { firstSeq = 0, lastSeq = 0 } = survey.logs.find(({ partition }) => partition === log.partition) ?? {}
+  const end = Math.max(lastSeq, reportedPositionOf(access, "applied")) // a survey asks the replicas last
   const take = (entries: ReadonlyArray<Entry>): void => {
     if ((entries[0]?.seq ?? 0) > after + 1)
       throw new SnapshotFailed(`the log no longer has entry ${after + 1}`)
@@ -150,7 +158,7 @@ async function readLog(
     after = Math.max(after, entries.at(-1)?.seq ?? 0)
   }
   for await (const entries of copy ?? []) take(entries)
-  if (after >= end) return
+  if (after >= end || (copy !== undefined && firstSeq > after + 1)) return
   const { promise, resolve, reject } = Promise.withResolvers<void>()
   const timer = setTimeout(() => reject(new SnapshotFailed("the log cannot be read")), SILENCE_MS_MAX)
   const onEntries = (entries: ReadonlyArray<Entry>): void => {
