@@ -124,8 +124,11 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
     await truncateLog(connection, { group: GroupName("bank"), partition: Partition(0) }, lastSeq)
   }).catch(String)
   expect(failure).toContain("has erased 1 actor")
-  const [found] = await Promise.all((await partitions()).map((one) => findErasures(one, actors, "killed")))
-  expect(found?.get('Old "bob"')).toMatchObject({ isOverwritten: false })
+  const found = await findErasures(await partitions(), actors, "killed")
+  expect(found.get('Old "bob"')).toMatchObject({ isOverwritten: false })
+  expect((await bank.project.run("rescue", "--from", "before.backup")).stderr).toMatch(
+    /no longer has entry[^]*"bob" is erased/,
+  )
   const from = ["--from", dirname(saved)]
   expect(await bank.project.run("rescue")).toMatchObject({ code: 1, stdout: "" })
   expect(JSON.parse(await bank.succeed("rescue", ...from))).toMatchObject({

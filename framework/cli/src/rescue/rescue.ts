@@ -1,7 +1,7 @@
 import { statSync } from "node:fs"
 import { resolve } from "node:path"
 import { type ActorClass, defineActor, rowContentsOf } from "@lockstep/actor"
-import { invariant } from "@lockstep/core"
+import { invariant, partitionOf } from "@lockstep/core"
 import {
   downloadLatestSnapshot,
   erasedActorsIn,
@@ -46,23 +46,18 @@ export async function rescueActors(options: RescueOptions): Promise<void> {
       (await loadClasses({ ...manifest, actors: resolve(options.old), placeOf: () => "--old" }))
     const types = new Set(classes.actors.map((one) => defineActor(one).type))
     const actors = (old || classes).actors.filter((one) => types.has(defineActor(one).type))
-    for (const partition of votingPartitionsOf({
+    const partitions = votingPartitionsOf({
       connection,
       mode: classes.mode,
       survey: await deployment.survey(),
-    })) {
-      const found = await findErasures(partition, actors, options.from).catch((cause: unknown) => {
-        throw new Failure(
-          "failed",
-          `${manifest.group}/${partition.log.partition} cannot be replayed: ${errorMessageOf(cause)}.`,
-          NEXT,
-        )
-      })
-      for (const [name, erasure] of found) {
-        counts[erasure ? "rebuilt" : "missing"]++
-        if (erasure) await writeOutput(lineOf(erasure))
-        printStderr(describeErasure(name, erasure))
-      }
+    })
+    const found = await findErasures(partitions, actors, options.from).catch((cause: unknown) => {
+      throw new Failure("failed", `${manifest.group} cannot be replayed: ${errorMessageOf(cause)}.`, NEXT)
+    })
+    for (const [name, erasure] of found) {
+      counts[erasure ? "rebuilt" : "missing"]++
+      if (erasure) await writeOutput(lineOf(erasure))
+      printStderr(describeErasure(name, erasure))
     }
   }
   printStderr(`Rebuilt ${formatCountOf(counts.rebuilt, "actor")}. The groups are unchanged.`)
@@ -75,20 +70,38 @@ const NEXT =
 
 /** Returns the actors that are erased, or will be. An actor that has been overwritten since is left out. */
 export async function findErasures(
-  partition: SurveyedPartition,
+  partitions: ReadonlyArray<SurveyedPartition>,
   actors: ReadonlyArray<ActorClass>,
   from: string | undefined,
 ): Promise<ReadonlyMap<string, Erasure | undefined>> {
   const found = new Map<string, Erasure | undefined>()
-  for (const name of await erasedNamesIn(downloadLatestSnapshot(partition))) found.set(name, undefined)
-  const isWhole = partition.survey.logs[partition.log.partition]?.firstSeq === 1
-  let start: ReplayOrigin = { snapshot: downloadLatestSnapshot(partition) }
-  if (found.size > 0 && from !== undefined)
-    start = recordingIn(from, partition) ?? (await originIn(from, partition))
-  else if (found.size > 0 && isWhole) start = {}
-  for (const erasure of await replayErasures(partition, actors, start))
-    if (erasure.isOverwritten) found.delete(nameOf(erasure))
-    else if (erasure.seq === undefined || found.has(nameOf(erasure))) found.set(nameOf(erasure), erasure)
+  for (const partition of partitions)
+    for (const name of await erasedNamesIn(downloadLatestSnapshot(partition))) found.set(name, undefined)
+  const hasErased = found.size > 0
+  // A split moves actors to later partitions, whose logs lack their erasure.
+  let earlier: ReadonlyArray<Erasure> = await savedIn(from, partitions[0]?.log.group ?? "")
+  for (const partition of partitions) {
+    const { log, survey } = partition
+    const replay = (
+      origin: ReplayOrigin = { snapshot: downloadLatestSnapshot(partition) },
+    ): Promise<ReadonlyArray<Erasure>> => replayErasures(partition, actors, { ...origin, earlier })
+    const origin = hasErased ? await originOf(partition, from) : undefined
+    earlier = await replay(origin).catch((cause: unknown) => {
+      if (origin === undefined) throw cause
+      printStderr(
+        printable(
+          `Warning: the past of ${log.group}/${log.partition} cannot be replayed: ${errorMessageOf(cause)}.`,
+        ),
+      )
+      return replay()
+    })
+    for (const erasure of earlier) {
+      if (partitionOf(erasure, { partitions: survey.rosters.length, tags: survey.tags }) !== log.partition)
+        continue
+      if (erasure.isOverwritten) found.delete(nameOf(erasure))
+      else if (erasure.seq === undefined || found.has(nameOf(erasure))) found.set(nameOf(erasure), erasure)
+    }
+  }
   return found
 }
 
@@ -99,13 +112,25 @@ export async function erasedNamesIn(snapshot: ReplayOrigin["snapshot"]): Promise
   return names
 }
 
-async function originIn(from: string, partition: SurveyedPartition): Promise<ReplayOrigin> {
-  if (!statSync(from).isDirectory()) return { snapshot: snapshotIn(from, partition) }
-  const saved = Array.from(await readErased(from, partition.log.group), (one) => ({
-    ...one,
-    isSameBuild: true,
-  }))
-  return { snapshot: downloadLatestSnapshot(partition), saved }
+async function savedIn(from: string | undefined, group: string): Promise<ReadonlyArray<Erasure>> {
+  const saved = from !== undefined && statSync(from).isDirectory() ? await readErased(from, group) : []
+  if (saved.length > 0)
+    printStderr(
+      "Warning: a saved state is outdated if the group was restored since, or if its actor was erased again after you copied the files.",
+    )
+  return Array.from(saved, (one) => ({ ...one, isSameBuild: true }))
+}
+
+/** Returns undefined if nothing precedes the partition's latest checkpoint. */
+async function originOf(
+  partition: SurveyedPartition,
+  from: string | undefined,
+): Promise<ReplayOrigin | undefined> {
+  if (from === undefined)
+    return partition.survey.logs[partition.log.partition]?.firstSeq === 1 ? {} : undefined
+  if (statSync(from).isDirectory()) return recordingIn(from, partition)
+  await using records = snapshotIn(from, partition)
+  return (await records.next()).done ? undefined : { snapshot: snapshotIn(from, partition) }
 }
 
 async function* snapshotIn(archive: string, { log }: SurveyedPartition): AsyncGenerator<SnapshotRecord> {

@@ -7,6 +7,7 @@ import {
   votingPartitionsOf,
 } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
+import { checkStoredValues } from "../doctor/stored-values.ts"
 import { record, recordingIn } from "../rescue/recording.ts"
 import { describeErasure, erasedNamesIn, findErasures, lineOf } from "../rescue/rescue.ts"
 import { printStderr } from "../subcommand.ts"
@@ -59,6 +60,20 @@ export async function rescuingErased(
   if (failure !== undefined) throw failure
 }
 
+/** Names the erased actors that no recording covers, such as those of an upgrade that was killed. */
+export async function warnOfErased({ deployment, before }: GroupUpgrade): Promise<void> {
+  if (before.replicas.every(({ salvages }) => salvages !== undefined)) return
+  const { connection, classes } = deployment
+  const all = await checkStoredValues({ connection, mode: classes.mode, survey: await deployment.survey() })
+  for (const [remedy, same] of Map.groupBy(
+    all.filter((one) => "found" in one),
+    (one) => one.remedy,
+  )) {
+    for (const { found } of same) printStderr(printable(`Warning: ${found}`))
+    printStderr(`Next: ${remedy}`)
+  }
+}
+
 /** Deletes the folder unless it throws. */
 async function rescue(
   groups: ReadonlyArray<GroupUpgrade>,
@@ -73,7 +88,7 @@ async function rescue(
       const erased = await erasedNamesIn(downloadLatestSnapshot(partition))
       if ([...erased].every((name) => before.has(name))) continue
       const { actors } = (await loadRunningBuild(group, old)) ?? group.candidate
-      for (const [name, erasure] of await findErasures(partition, actors, folder)) {
+      for (const [name, erasure] of await findErasures([partition], actors, folder)) {
         if (before.has(name) || !erased.has(name)) continue
         if (erasure === undefined) throw new Error(printable(`the replay has not met the erasure of ${name}`))
         appendFileSync(file, lineOf(erasure), { mode: 0o600, flush: true })

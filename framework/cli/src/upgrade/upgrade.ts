@@ -6,7 +6,7 @@ import type { Deployment } from "../deployment/deployment.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { readManifest } from "../manifest/read.ts"
 import { print, printStderr, shutdownSignal } from "../subcommand.ts"
-import { rescuingErased } from "./erasure-watch.ts"
+import { rescuingErased, warnOfErased } from "./erasure-watch.ts"
 import { type GateOptions, runGate } from "./gate.ts"
 import { GroupWatch } from "./group-watch.ts"
 import { checkLeavingClasses } from "./moved-classes.ts"
@@ -59,6 +59,7 @@ export async function upgradeProject(options: UpgradeOptions): Promise<void> {
   await rescuingErased(options.dryRun || options.skipRecording === true ? [] : groups, options.old, () =>
     upgrade(manifest, target, { groups, added }, options),
   )
+  if (!options.dryRun) for (const group of groups) await warnOfErased(group)
 }
 
 async function upgrade(

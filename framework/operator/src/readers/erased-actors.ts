@@ -85,8 +85,8 @@ export interface ReplayOrigin {
   readonly snapshot?: AsyncIterable<SnapshotRecord>
   /** A copy of the entries that follow the snapshot. It is read twice, and the log continues it if it can. */
   readonly entries?: AsyncIterable<ReadonlyArray<Entry>>
-  /** The erasures that replicas have saved, which may precede the snapshot. */
-  readonly saved?: ReadonlyArray<Erasure>
+  /** Erasures that are known already. The result begins with them. */
+  readonly earlier?: ReadonlyArray<Erasure>
 }
 
 /**
@@ -96,7 +96,7 @@ export interface ReplayOrigin {
 export async function replayErasures(
   access: SurveyedPartition,
   actors: ReadonlyArray<ActorClass>,
-  { snapshot, entries: copy, saved }: ReplayOrigin,
+  { snapshot, entries: copy, earlier }: ReplayOrigin,
   cpuMsMax?: number,
 ): Promise<ReadonlyArray<Erasure>> {
   const { connection, log, mode } = access
@@ -110,7 +110,7 @@ export async function replayErasures(
     {
       ...log,
       replica: ReplicaId("gate"),
-      partitions: group.partitions,
+      partitions: group.splits?.firstPartitions ?? group.partitions,
       tags: group.tags,
       roster: initialRoster(foundersOf(group, log.partition)),
       logId: group.logIds[log.partition] ?? "",
@@ -126,7 +126,7 @@ export async function replayErasures(
   await readLog(access, replay.seq, (entries) => trial.run(() => replay.execute(entries)), copy)
   // If the copy has ended early, its last states may be outdated.
   const isCurrent = replay.seq >= reportedPositionOf(access, "applied")
-  return trial.run(() => replay.finish(saved)).filter(({ seq }) => isCurrent || seq !== undefined)
+  return trial.run(() => replay.finish(earlier)).filter(({ seq }) => isCurrent || seq !== undefined)
 }
 
 async function checkpointOf(

@@ -137,7 +137,7 @@ it("switches at the same entry on all replicas, however calls, reads, writes and
         cluster.client.flush()
         cluster.append()
       } else if (random.chance(0.3)) cluster.node(name).sync()
-      else if (random.chance(0.2)) cluster.run([name, random.pick([r0, r1, r2])])
+      else if (random.chance(0.15)) cluster.run([name, random.pick([r0, r1, r2])])
       else cluster.read(name, random.integer(1, 5))
     }
     run(cluster, 5, r0, r1, r2)
