@@ -14,6 +14,9 @@ const EXPOSURE_MS = 400
  */
 const READINGS = 3
 
+/** A disk stays full until a checkpoint has met it. The wait has a limit, because other faults may stop all calls. */
+const CHECKPOINT_WAIT_MS_MAX = 30_000
+
 /**
  * Injects an episode's faults, waits for their duration, and undoes them. Resolves when everything has
  * recovered.
@@ -84,8 +87,12 @@ async function fill(site: Site, target: Target, durationMs: number): Promise<voi
   const [, replica] = processOf(site, target)
   if (replica === undefined) throw new Error("only a replica's disk can be filled")
   const { pid } = replica
+  const failures = (): number => replica.log.filter(({ event }) => event === "checkpoint-failed").length
+  const before = failures()
   fillDisk(pid)
   await sleep(durationMs)
+  const untilMs = performance.now() + CHECKPOINT_WAIT_MS_MAX
+  while (replica.running && failures() === before && performance.now() < untilMs) await sleep(100)
   if (replica.running) emptyDisk(pid)
 }
 
