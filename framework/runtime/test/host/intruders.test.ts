@@ -221,7 +221,8 @@ describe("invalid vote requests", () => {
   it("get no reply unless the client issued the command", async () => {
     const heard: Array<string> = []
     const stop = intruder.connection.subscribe("vote.main.r0.>", (subject) => {
-      if (isVote(subject)) heard.push(subject)
+      // Two votes decide a call, so r0's vote on the legitimate client's last call may still arrive.
+      if (subject.endsWith(".intruder") || subject.endsWith(".nobody")) heard.push(subject)
     })
     const { client: asking, session } = intruder
     await intruder.ask({ number: 1_000_000 })
