@@ -2,6 +2,7 @@ import {
   ByteWriter,
   decodeOutcomes,
   markOutcomeRolledBack,
+  NO_VALUES,
   splitOutcomes,
   type Outcome,
   type RefusalReason,
@@ -49,16 +50,17 @@ const outcome: fc.Arbitrary<Outcome> = fc.oneof(
   }),
 )
 
-function written(outcomes: ReadonlyArray<Outcome>): Buffer {
+function written(outcomes: ReadonlyArray<Outcome>, form = NO_VALUES.identity): Buffer {
   const writer = new ByteWriter(16)
   for (const one of outcomes) {
     const start = writer.length
     switch (one._tag) {
       case "Returned":
-        writeReturnedOutcome(writer, one.value)
+        writeReturnedOutcome(writer, one.value, form)
         break
       case "Threw":
-        writeThrownErrorOutcome(writer, one.code, one.data)
+        writeThrownErrorOutcome(writer, one.code, one.data, form)
+        if ("isException" in one) markError(writer, start)
         break
       case "Refused":
         writeRefusedOutcome(writer, one.reason, one.detail)
@@ -99,13 +101,16 @@ describe("the outcomes of a batch", () => {
 
   it("with corrupted bytes are malformed or re-encode to the same bytes", () => {
     const counts = { understood: 0, malformed: 0 }
-    const genuine = fc.array(outcome, { minLength: 2, maxLength: 2 }).map(written)
+    const genuine = fc
+      .array(outcome, { minLength: 2, maxLength: 2 })
+      .map((two) => written(two, NO_VALUES.wire))
     const law = fc.property(forged(genuine), (bytes) => {
       const read = unlessMalformed(() => decodeOutcomes(bytes, 2))
       counts[read === undefined ? "malformed" : "understood"]++
-      return read === undefined || written(read).equals(bytes)
+      return read === undefined || written(read, NO_VALUES.wire).equals(bytes)
     })
-    fc.assert(law, { numRuns: runs(2000) })
+    const [buffer, marked] = [Buffer.from("001400000400", "hex"), Buffer.from("040b00000000", "hex")]
+    fc.assert(law, { numRuns: runs(2000), examples: [[buffer], [marked]] })
     expect(Math.min(counts.understood, counts.malformed)).toBeGreaterThan(runs(2000) / 10)
   })
 
