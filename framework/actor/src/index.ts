@@ -83,6 +83,7 @@ export {
 } from "./messaging.ts"
 export {
   changedFieldsOf,
+  MALFORMED_CALL,
   MALFORMED_STATE,
   OPERATOR_STATE_BYTES_MAX,
   type OperatorCall,
@@ -124,6 +125,7 @@ export { OUTBOX_CLASS } from "./outbox-class.ts"
 export { RESULT_BYTES_MAX } from "./outcome.ts"
 export { mainGlobal } from "./realm.ts"
 export { callMethod, rebuildInstanceFromPlainData } from "./rehydrate.ts"
+export { idempotencyKeysOf, rescueCallsOf, rescuedRowOf } from "./rescue.ts"
 export { ACTOR_ROW_PREFIX, actorRowId, actorRowIdPrefix, parseActorRowId } from "./row-id.ts"
 export {
   checkRowVersion,

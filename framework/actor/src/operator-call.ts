@@ -18,7 +18,9 @@ import { type ActorDefinition, type ActorMethod, builtInMethod } from "./actor-c
 import { Refusal } from "./admission.ts"
 import { readArguments } from "./argument-bytes.ts"
 import { type CrdtAdapter, crdtAdapterOf } from "./crdt-adapter.ts"
+import type { IdempotencyCache } from "./idempotency.ts"
 import { migrate, MigrationFailed } from "./migration.ts"
+import { addRescuedPart, erasedRowOf, type RescueCall } from "./rescue.ts"
 import { actorFromFields, encodedStateOf, FrozenActor, hasState } from "./row.ts"
 import { constructActor, runConstructor } from "./user-code.ts"
 
@@ -30,7 +32,8 @@ export const STATE_METHOD: ActorMethod = builtInMethod("lockstep/state", "comman
 /** The size limit of the fields in one call or result. They fit into a batch together with the longest key. */
 export const OPERATOR_STATE_BYTES_MAX = 500 * 1024
 
-/** The refusal of a state that the replicas' present rules cannot read. */
+/** The refusals of a call and of a state that the replicas' present rules cannot read. */
+export const MALFORMED_CALL = "the arguments are malformed"
 export const MALFORMED_STATE = "the state is malformed"
 
 /**
@@ -45,6 +48,8 @@ export type OperatorCall =
   /** Each of these returns a {@link WriteResult}. */
   | readonly [action: "create" | "overwrite", state: Uint8Array, version: number]
   | readonly [action: "edit", state: Uint8Array, version: number, digest: string]
+  /** Returns `"kept"` unless the actor is erased, and else null until the last part. An empty part changes nothing. */
+  | RescueCall
 
 export interface ReadState {
   readonly state: Uint8Array
@@ -61,6 +66,8 @@ export interface OperatorWrite {
   /** The instance that takes the actor's place. */
   readonly actor: object
   readonly isNew: boolean
+  /** The idempotency keys of a rescued actor. */
+  readonly answers?: IdempotencyCache | undefined
   /** The fields that an edit has changed. Undefined for an import. */
   readonly edited?: ReadonlyArray<string>
 }
@@ -90,8 +97,10 @@ export function answerOperatorCall(
   if (from.callers !== "named" && from.callers !== "unrestricted")
     return new Refusal("Forbidden", "the group is not signed, so the operator cannot be authenticated")
   const call: unknown = readArguments(STATE_METHOD, from.args)
-  if (!isOperatorCall(call)) return invalid("the arguments are malformed")
+  if (!isOperatorCall(call)) return invalid(MALFORMED_CALL)
   const { form } = from
+  if (call[0] === "rescue")
+    return form.kind === "legacy" ? invalid(MALFORMED_CALL) : rescue(definition, form, load(), call)
   const adapter = crdtAdapterOf(definition.mode)
   if (adapter !== undefined && (call[0] === "read" || call[0] === "edit"))
     return invalid("this mode has no compare-and-set")
@@ -123,10 +132,30 @@ function isOperatorCall(call: unknown): call is OperatorCall {
   if (!Array.isArray(call)) return false
   const [action, state, version] = call
   if (action === "read") return call.every((name) => typeof name === "string")
+  if (action === "rescue" && !(typeof version === "number" && version >= 0)) return false
   return WRITES.has(action) && state instanceof Uint8Array && Number.isSafeInteger(version)
 }
 
-const WRITES: ReadonlySet<unknown> = new Set(["check", "create", "overwrite", "edit"])
+const WRITES: ReadonlySet<unknown> = new Set(["check", "create", "overwrite", "edit", "rescue"])
+
+function rescue(
+  definition: ActorDefinition,
+  form: ValueForm,
+  actor: object | undefined,
+  call: RescueCall,
+): OperatorAnswer | Refusal {
+  if (actor === undefined) return invalid("this group has no such actor, so it cannot be rescued")
+  const erased = erasedRowOf(actor)
+  if (erased === undefined) return { result: "kept" }
+  if (call[1].length === 0) return { result: null }
+  const next = addRescuedPart(definition, form, erased, call)
+  if (next instanceof Refusal) return next
+  const change = { ...next, isNew: false }
+  if (next.actor instanceof FrozenActor) return { result: null, write: change }
+  const state = hidingFieldRefusal(definition, { ...next.actor }) ?? stateOf(next.actor, form)
+  if (state instanceof Refusal) return state
+  return opaqueRefusal(form, state) ?? { result: "changed", write: change }
+}
 
 function read(
   { version }: ActorDefinition,

@@ -5,10 +5,13 @@ import {
   Command,
   defineActors,
   Executor,
+  idempotencyKeysOf,
   isDeletedRow,
   type OperatorCall,
   type ReadState,
   Replicated,
+  rescueCallsOf,
+  rescuedRowOf,
   STATE_METHOD,
   withIdempotencyKey,
 } from "@lockstep/actor"
@@ -21,6 +24,7 @@ import {
   encodeState,
   sliceOf,
   LEGACY_FORM,
+  OpaqueValue,
 } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { mode } from "./stage.ts"
@@ -177,4 +181,64 @@ it("a state machine under earlier rules knows no operator's call", () => {
   expect(new ActorTable({ definitions, determinism: "guarded" }).find("Account", STATE_METHOD.name, 3)).toBe(
     "UnknownMethod",
   )
+})
+
+describe("the rescue of an erased actor", () => {
+  const erased = Buffer.from("\x01\x01\x06a hole", "latin1")
+  const keyed = encode({ args: [1], key: "order" })
+
+  /** Restarts the replica from its row before each call. */
+  function start(row: Uint8Array | undefined, semantics?: number) {
+    const send = (caller: string, member: string, args: Buffer): unknown => {
+      const table = new ActorTable({ definitions, determinism: "checked", callers: "named" })
+      if (row !== undefined) table.restore({ ...name, bytes: row })
+      const [target, writer] = [table.find("Account", member, semantics), new ByteWriter()]
+      if (typeof target === "string") throw new Error(target)
+      const position = { log: "log", seq: 1, index: 0, nowMs: 1, caller, session: 1, number: 1 }
+      table.execute(writer, target, { key: "ada", ...sliceOf(args) }, position)
+      row = table.read("Account", "ada") as Uint8Array // the state is data
+      const [outcome] = decodeOutcomes(writer.take(), 1)
+      return outcome?._tag === "Refused" ? outcome.detail : Reflect.get(outcome ?? {}, "value")
+    }
+    const operate = (call: OperatorCall) => send(OPERATOR, STATE_METHOD.name, encode(call))
+    const rescue = (rescued: Uint8Array) => rescueCallsOf(rescued, 10).map(operate).at(-1)
+    return { operate, rescue, add: (args: Buffer) => send(SHOP, "add", args), row: () => row ?? erased }
+  }
+
+  function rowWithKey(): Uint8Array {
+    const original = start(undefined)
+    original.add(keyed)
+    return rescuedRowOf(1, { cents: 500 }, idempotencyKeysOf(original.row()))
+  }
+
+  it("migrates its fields, and restores its idempotency keys with the last part", () => {
+    const { operate, rescue, add } = start(erased)
+    for (const call of rescueCallsOf(rowWithKey(), 10).slice(0, -1))
+      expect([operate(call), add(keyed)]).toEqual([null, expect.stringMatching(/lockstep rescue.*a hole$/)])
+    expect([rescue(rowWithKey()), add(keyed), add(encode([0]))]).toEqual(["changed", 8, 5])
+  })
+
+  it("undoes no later command when it is repeated", () => {
+    const { rescue, add } = start(erased)
+    rescue(rowWithKey())
+    expect([add(encode([1])), rescue(rowWithKey()), add(encode([0]))]).toEqual([6, "kept", 6])
+  })
+
+  it("refuses missing parts and unusable rows, and can be tried again", () => {
+    const { operate, rescue } = start(erased)
+    expect(rescueCallsOf(rowWithKey(), 10).slice(1).map(operate).at(-1)).toMatch(/another import/)
+    for (const [row, problem] of [
+      [rescuedRowOf(1, {}, Buffer.of()), /migration/],
+      [rescuedRowOf(3, {}, Buffer.of()), /version 3/],
+      [rescuedRowOf(2, { add: 1 }, Buffer.of()), /would hide/],
+      [rescuedRowOf(2, { balance: new OpaqueValue("Money", 1) }, Buffer.of()), /no value class "Money"/],
+      [rescuedRowOf(2, {}, Buffer.of(1, 65, 0, 1, 99, 0)), /damaged/],
+    ] as const)
+      expect(rescue(row)).toMatch(problem)
+    expect(rescue(rowWithKey())).toBe("changed")
+  })
+
+  it("is malformed under execution rules 4, as in Lockstep 0.2.0", () => {
+    expect(start(erased, 4).rescue(rowWithKey())).toBe("the arguments are malformed")
+  })
 })

@@ -24,9 +24,11 @@ export const actors = [{ name: "Old" }, { name: "New", values: [] }].map((option
     notes = []
     add(cents) { return (this.balance += cents) }
     skip() { this.notes[3] = "closed" }
+    grow() { this.text = "x".repeat(1_200_000) }
+    length() { return this.text.length }
     note() { this.notes = [new (class Fee { cents = 3 })(), ...Array(300).fill(0)] }
   }
-  for (const name of ["add", "note", "skip"]) l.Command()(Account.prototype, name, Object.getOwnPropertyDescriptor(Account.prototype, name))
+  for (const name of ["add", "grow", "length", "note", "skip"]) l.Command()(Account.prototype, name, Object.getOwnPropertyDescriptor(Account.prototype, name))
   l.Replicated({ ...options, version: 1, mode })(Account)
   return Account
 })`
@@ -59,7 +61,8 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   for (const type of ["Old", "New"]) await add(type, 100)
   await bank.succeed("backup", "before.backup")
   await client.call("Old", "ada", "note", [])
-  await add("Old", 20)
+  const pay = async () => (await client.call("Old", "ada", "add", [20], { idempotencyKey: "order" })).result
+  await pay()
 
   await using groups = await Deployment.openAll(await Deployment.readProject(file), 60_000)
   const [deployment, survey] = [groups[0], await bank.survey()]
@@ -86,14 +89,14 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
     expect(findings.replaceAll(/\s+/g, " ")).toContain(found)
 
   expect(await bank.project.run("rescue", "--from", "after.backup")).toMatchObject({ code: 1, stdout: "" })
+  const rescued = foreseen.replace(',"foreseen":true', "")
   expect([await bank.succeed("rescue"), await bank.succeed("rescue", "--from", "before.backup")]).toEqual([
-    foreseen,
-    foreseen,
+    rescued,
+    rescued,
   ])
-  bank.project.write("rescued.jsonl", foreseen)
-  await bank.succeed("import", "--overwrite", "rescued.jsonl")
-  expect([await add("Old", 1), await add("New", 1)]).toEqual([121, 101])
-  expect(await bank.succeed("rescue")).toBe("")
+  bank.project.write("foreseen.jsonl", foreseen)
+  bank.project.write("rescued.jsonl", rescued)
+  expect((await bank.project.run("import", "rescued.jsonl")).stderr).toContain("First upgrade")
 
   const [saved = ""] = globSync(bank.project.path("**/*-r0.erased-1"))
   appendFileSync(saved, "\ntorn li")
@@ -111,18 +114,24 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   }
   mkdirSync("killed")
   const killed = await Promise.all((await partitions()).map((one) => record(one, "killed")))
-  const failure = await rescuingErased([upgrade], undefined, async () => {
+  const upgrading = rescuingErased([upgrade], undefined, async () => {
     await client.call("Old", "bob", "add", [7])
+    await client.call("Old", "bob", "grow", [])
     await client.call("Old", "bob", "skip", [])
     await bank.succeed("backup", "upgrade.backup")
     for (const one of killed) one[Symbol.dispose]()
     bank.supervisor.start("replica-r2")
     await bank.succeed("apply")
     const lastSeq = (await bank.survey()).logs[0]?.lastSeq ?? NaN
+    expect((await bank.project.run("import", "foreseen.jsonl")).stderr).toContain("before the erasure")
+    await bank.succeed("import", "rescued.jsonl")
+    expect([await pay(), await add("Old", 1), await add("New", 1)]).toEqual([120, 121, 101])
+    expect(await bank.succeed("import", "--overwrite", "foreseen.jsonl")).toContain("1 not erased")
     await client.call("Old", "ada", "skip", [])
     await bank.succeed("backup", "adopted.backup")
     await truncateLog(connection, { group: GroupName("bank"), partition: Partition(0) }, lastSeq)
-  }).catch(String)
+  })
+  const failure = await upgrading.catch(String)
   expect(failure).toContain("has erased 1 actor")
   const found = await findErasures(await partitions(), actors, "killed")
   expect(found.get('Old "bob"')).toMatchObject({ isOverwritten: false })
@@ -135,7 +144,8 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
     key: "bob",
     state: { balance: 7 },
   })
-  await bank.succeed("import", "--overwrite", /\S+\.jsonl/.exec(String(failure))?.[0] ?? "")
+  await bank.succeed("import", /\S+\.jsonl/.exec(String(failure))?.[0] ?? "")
   expect([(await client.call("Old", "bob", "add", [1])).result, await add("Old", 1)]).toEqual([8, 122])
+  expect((await client.call("Old", "bob", "length", [])).result).toBe(1_200_000)
   expect(await bank.succeed("rescue", ...from)).toBe("")
 }, 400_000)

@@ -1,6 +1,6 @@
 import { once } from "node:events"
-import type { WriteResult } from "@lockstep/actor"
-import { ActorError, Forbidden, InvalidArgument, LockstepError } from "@lockstep/core"
+import { OPERATOR_STATE_BYTES_MAX, rescueCallsOf, type WriteResult } from "@lockstep/actor"
+import { ActorError, encode, Forbidden, InvalidArgument, LockstepError } from "@lockstep/core"
 import { errorMessageOf, Failure, formatCount, formatCountOf } from "@lockstep/operator/text"
 import { announceTarget } from "../deployment/address.ts"
 import { print, printStderr, shutdownSignal } from "../subcommand.ts"
@@ -37,13 +37,14 @@ export async function importActors(options: ImportOptions): Promise<void> {
     return print(`Checked ${formatCountOf(count, "row")}, and found no problem. Nothing was changed.`)
   const writer = new RowWriter(check.targets, count)
   await writer.writeAll(spool)
-  const { created, changed, merged, unchanged, kept, refused } = writer.counts
+  const { created, changed, merged, unchanged, kept, intact, refused } = writer.counts
   const parts = Object.entries({
     created,
     changed,
     "partly merged": merged,
     unchanged,
     "not overwritten": kept,
+    "not erased": intact,
     refused,
   })
   const summary = parts.filter(([, rows]) => rows > 0).map(([name, rows]) => `${formatCount(rows)} ${name}`)
@@ -58,7 +59,7 @@ export async function importActors(options: ImportOptions): Promise<void> {
 
 /** The second pass of an import. */
 class RowWriter {
-  readonly counts = { created: 0, changed: 0, merged: 0, unchanged: 0, kept: 0, refused: 0 }
+  readonly counts = { created: 0, changed: 0, merged: 0, unchanged: 0, kept: 0, intact: 0, refused: 0 }
   readonly #targets: ReadonlyArray<LiveClass>
   readonly #progress: RowProgress
   #linesShown = 0
@@ -93,13 +94,17 @@ class RowWriter {
     }
   }
 
-  async #write([line, index, key, call]: SpooledRow): Promise<void> {
+  async #write([line, index, key, bytes, kind]: SpooledRow): Promise<void> {
     const target = this.#targets[index] as LiveClass // the check has listed it
     let problem = "exists with other values"
     try {
-      const result = (await target.send(key, call)) as WriteResult // the call writes
+      const result =
+        kind === "rescued"
+          ? await rescue(target, key, bytes)
+          : ((await target.send(key, bytes)) as WriteResult) // the call writes
       this.counts[result]++
-      if (result !== "kept" && result !== "merged") return
+      if (result === "intact") problem = "is not erased, and keeps its state"
+      else if (result !== "kept" && result !== "merged") return
     } catch (cause) {
       if (!(cause instanceof InvalidArgument || cause instanceof ActorError)) throw cause
       this.counts.refused++
@@ -108,4 +113,11 @@ class RowWriter {
     if (this.#linesShown++ < LINES_SHOWN_MAX)
       printStderr(printable(`Line ${line}: ${target.fields.name} ${quoted(key)} ${problem}.`))
   }
+}
+
+async function rescue(target: LiveClass, key: string, row: Uint8Array): Promise<"changed" | "intact"> {
+  const partBytesMax = Math.min(OPERATOR_STATE_BYTES_MAX, Math.floor(target.entryBytesMax / 2))
+  for (const call of rescueCallsOf(row, partBytesMax))
+    if ((await target.send(key, encode(call))) === "kept") return "intact"
+  return "changed"
 }

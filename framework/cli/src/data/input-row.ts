@@ -21,6 +21,8 @@ export interface InputRow {
   /** Present if the row is a whole state. */
   readonly version?: number | undefined
   readonly unchecked?: boolean
+  /** Present if `lockstep rescue` has written the row. `isForeseen`: the actor was not yet erased then. */
+  readonly rescued?: { readonly idempotencyKeys: Uint8Array; readonly isForeseen: boolean } | undefined
   /** Throws BadValue. */
   fieldsFor(declared: ClassFields): Fields
 }

@@ -57,6 +57,7 @@ const ENVELOPE: ReadonlySet<string> = new Set([
   "unchecked",
   "values",
   "exact",
+  "rescued",
 ])
 
 function rowOf(json: Json, line: number, { keyColumn = "key", skip = [] }: InputOptions): InputRow {
@@ -67,9 +68,12 @@ function rowOf(json: Json, line: number, { keyColumn = "key", skip = [] }: Input
       `"${keyColumn}" must hold the actor's key as a string. For another name, pass --key-column`,
     )
   const key = String(given)
+  const rescued = rescueOf(json["rescued"])
   // A flat line may have fields of these names.
   const hasOwnFields =
-    (values !== undefined && values !== true) || (exact !== undefined && typeof exact !== "string")
+    (values !== undefined && values !== true) ||
+    (exact !== undefined && typeof exact !== "string") ||
+    ("rescued" in json && !rescued)
   if (!isJsonObject(state) || hasOwnFields || !Object.keys(json).every((name) => ENVELOPE.has(name))) {
     const fieldsFor: InputRow["fieldsFor"] = ({ names, dialect }) => {
       const fields = fieldsOfJson(without(json, skip), dialect)
@@ -92,7 +96,15 @@ function rowOf(json: Json, line: number, { keyColumn = "key", skip = [] }: Input
       'To import only what "state" shows, remove "exact"',
     )
   }
-  return { line, key, type, version, unchecked: unchecked === true, fieldsFor }
+  return { line, key, type, version, unchecked: unchecked === true, rescued, fieldsFor }
+}
+
+function rescueOf(json: Json | undefined): InputRow["rescued"] {
+  if (!isJsonObject(json) || typeof json["idempotencyKeys"] !== "string") return undefined
+  return {
+    idempotencyKeys: Buffer.from(json["idempotencyKeys"], "base64"),
+    isForeseen: json["foreseen"] === true,
+  }
 }
 
 function without(json: JsonFields, skip: ReadonlyArray<string>): JsonFields {

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { MALFORMED_STATE } from "@lockstep/actor"
+import { MALFORMED_CALL, MALFORMED_STATE } from "@lockstep/actor"
 import { GroupName, type InvalidArgument, NoQuorum, OutcomeUnknown, Overloaded } from "@lockstep/core"
 import { type Connection, describeGroup, openConnection } from "@lockstep/nats"
 import { requestReplicaReports } from "@lockstep/operator/readers"
@@ -23,6 +23,7 @@ export interface ProjectFlags extends AddressFlags {
 /** A class whose replicas take the operator's calls. */
 export interface LiveClass {
   readonly fields: ClassFields
+  readonly entryBytesMax: number
   /** Sends an encoded `OperatorCall`, and waits while the group is overloaded or fails over. */
   send(key: string, call: Uint8Array): Promise<unknown>
 }
@@ -147,13 +148,16 @@ export class LiveProject implements AsyncDisposable {
     }
     return {
       fields,
+      entryBytesMax: group.entryBytesMax,
       send: (key, call) => sendPatiently(() => client.send(key, call), performance.now() + timeoutMs),
     }
   }
 }
 
-/** Explains the refusal of an operator's call. These commands send no malformed state, only one that is too new. */
+/** Explains the refusal of an operator's call. These commands send nothing malformed, only what is too new. */
 export function problemOfRefusal({ detail }: InvalidArgument): string {
+  if (detail === MALFORMED_CALL)
+    return "the group cannot yet take a rescued actor. First upgrade all its replicas to this version of Lockstep (docs/operating/erased-actors.md)"
   return detail === MALFORMED_STATE
     ? "the group cannot yet store such data as value classes, Buffers, holes, or shared or frozen objects. First upgrade all its replicas to this version of Lockstep"
     : detail

@@ -1,4 +1,4 @@
-import { checkActorKey, OPERATOR_STATE_BYTES_MAX, type OperatorCall } from "@lockstep/actor"
+import { checkActorKey, OPERATOR_STATE_BYTES_MAX, type OperatorCall, rescuedRowOf } from "@lockstep/actor"
 import { ActorError, encode, encodeState, InvalidArgument, isLegacyState, Unsupported } from "@lockstep/core"
 import { Failure, formatBytes, formatCount, formatCountOf } from "@lockstep/operator/text"
 import { printStderr } from "../subcommand.ts"
@@ -95,6 +95,21 @@ export class RowCheck {
     const isUnchecked =
       options.unchecked || row.unchecked === true || (version > 0 && version < declared.version)
     if (!isUnchecked) declared.conform(fields, version === 0 ? "some" : "whole")
+    const ask = (answer: Promise<unknown>): void => {
+      const verdict = answer.catch((cause: unknown) => this.#reject(line, cause))
+      verdict.catch(() => undefined) // it is awaited after the chunk
+      asked.push(verdict)
+    }
+    if (row.rescued !== undefined && version > 0) {
+      ask(checkRescue(row, target))
+      return [
+        line,
+        this.targets.indexOf(target),
+        key,
+        rescuedRowOf(version, fields, row.rescued.idempotencyKeys),
+        "rescued",
+      ]
+    }
     const state = encodeState(fields)
     if (state.length > OPERATOR_STATE_BYTES_MAX)
       throw new BadValue(
@@ -102,12 +117,8 @@ export class RowCheck {
       )
     const isLegacy = isLegacyState(state)
     if (declared.merges && !isLegacy) checkTrees(fields)
-    if (isUnchecked || declared.merges || !isLegacy) {
-      const answer = target.send(key, encode(["check", state, version] satisfies OperatorCall))
-      const verdict = answer.catch((cause: unknown) => this.#reject(line, cause))
-      verdict.catch(() => undefined) // it is awaited after the chunk
-      asked.push(verdict)
-    }
+    if (isUnchecked || declared.merges || !isLegacy)
+      ask(target.send(key, encode(["check", state, version] satisfies OperatorCall)))
     const call: OperatorCall = [options.overwrite ? "overwrite" : "create", state, version]
     return [line, this.targets.indexOf(target), key, encode(call)]
   }
@@ -156,6 +167,14 @@ export class RowCheck {
       "correct these lines, or leave out a column with --skip; then run the command again",
     )
   }
+}
+
+async function checkRescue({ key, rescued }: InputRow, target: LiveClass): Promise<void> {
+  const answer = await target.send(key, encode(["rescue", new Uint8Array(), 0] satisfies OperatorCall))
+  if (answer !== "kept" && rescued?.isForeseen)
+    throw new BadValue(
+      'this state was saved before the erasure, so it lacks any later command. First import the file of the upgrade or of a new rescue. If no command has followed, remove "foreseen"',
+    )
 }
 
 /** A mode that merges stores trees, and a replica would unfold shared objects without a limit. */

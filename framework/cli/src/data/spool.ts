@@ -1,8 +1,14 @@
 import { decode, encode } from "@lockstep/core"
 import { openSqlite } from "@lockstep/runtime"
 
-/** A checked row. `target` is the index of its class, and `call` an encoded `OperatorCall`. */
-export type SpooledRow = readonly [line: number, target: number, key: string, call: Uint8Array]
+/** A checked row. `target` is the index of its class, and `bytes` an encoded `OperatorCall` or a rescued row. */
+export type SpooledRow = readonly [
+  line: number,
+  target: number,
+  key: string,
+  bytes: Uint8Array,
+  kind?: "rescued",
+]
 
 /**
  * Keeps an import's rows on disk between their check and their sending, so that the input is read only once. The

@@ -1,6 +1,6 @@
 import { statSync } from "node:fs"
 import { resolve } from "node:path"
-import { type ActorClass, defineActor, rowContentsOf } from "@lockstep/actor"
+import { type ActorClass, defineActor, idempotencyKeysOf, rowContentsOf } from "@lockstep/actor"
 import { invariant, partitionOf } from "@lockstep/core"
 import {
   downloadLatestSnapshot,
@@ -143,11 +143,13 @@ async function* snapshotIn(archive: string, { log }: SurveyedPartition): AsyncGe
 }
 
 /** Returns the actor's line for `lockstep import`. */
-export function lineOf({ type, key, row }: Erasure): string {
+export function lineOf({ type, key, row, seq }: Erasure): string {
   const { version, ...contents } = rowContentsOf(row)
   invariant("fields" in contents, "a salvaged row has fields")
   const state = jsonOfFields(contents.fields)
-  return `${stringifyJson({ class: type, key, version, state, unchecked: true, ...annotationsOf(contents.fields, state) })}\n`
+  const idempotencyKeys = Buffer.from(idempotencyKeysOf(row)).toString("base64")
+  const rescued = { idempotencyKeys, ...(seq === undefined && { foreseen: true }) }
+  return `${stringifyJson({ class: type, key, version, state, unchecked: true, ...annotationsOf(contents.fields, state), rescued })}\n`
 }
 
 export function describeErasure(name: string, erasure: Erasure | undefined): string {

@@ -101,7 +101,7 @@ async function rescue(
   return new Failure(
     "unfinished",
     `the old version has erased ${formatCountOf(count, "actor")}. ${file} has the last state of each.`,
-    `once the new version runs, check the file, and run lockstep import --overwrite ${file}`,
+    `once the new version runs, check the file, and run lockstep import ${file}`,
   )
 }
 
