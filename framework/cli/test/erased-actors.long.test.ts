@@ -127,6 +127,7 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
     await bank.succeed("import", "rescued.jsonl")
     expect([await pay(), await add("Old", 1), await add("New", 1)]).toEqual([120, 121, 101])
     expect(await bank.succeed("import", "--overwrite", "foreseen.jsonl")).toContain("1 not erased")
+    expect(JSON.parse(await bank.succeed("rescue")).key).toBe("bob") // the imported actor is left out
     await client.call("Old", "ada", "skip", [])
     await bank.succeed("backup", "adopted.backup")
     await truncateLog(connection, { group: GroupName("bank"), partition: Partition(0) }, lastSeq)
