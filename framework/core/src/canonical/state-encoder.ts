@@ -12,6 +12,7 @@ import {
   RESERVED_FIELD,
   ValueTag,
 } from "./format.ts"
+import { hiddenContentsOf } from "./hidden-contents.ts"
 import {
   DATE_PROTOTYPE,
   holdsMoreThanFields,
@@ -168,7 +169,20 @@ export class StateWalk implements StateReport {
     if (visited?.has(original) === true) this.#lose(depth, "belongs to another actor too: store a copy")
     visited?.add(original)
     if (kind === ValueTag.Bytes || kind === ValueTag.Buffer) return this.#bytes(kind, value)
-    this.#container(kind, value, prototype === null && kind === ValueTag.Object, depth)
+    const whole = kind === ValueTag.Object && !isBuiltIn(kind, prototype) ? this.#revealed(value) : value
+    this.#container(kind, whole, prototype === null && kind === ValueTag.Object, depth)
+  }
+
+  /** Adds an instance's hidden contents to a copy. A clone has no class, so getters cannot invent values without end. */
+  #revealed(instance: object): object {
+    const contents = (this.#attempt(() => hiddenContentsOf(instance)) ?? [])
+      .map(([name, read]) => [name, this.#attempt(() => structuredClone(read()))] as const)
+      .filter(([, value]) => value !== undefined)
+    if (contents.length === 0) return instance
+    const own = Object.entries(Object.getOwnPropertyDescriptors(instance)).filter(
+      ([name]) => name !== "stack" || !isNativeError(instance),
+    )
+    return Object.defineProperties(Object.fromEntries(contents), Object.fromEntries(own))
   }
 
   #container(kind: number, value: object, hasNoPrototype: boolean, depth: number): void {
@@ -265,8 +279,8 @@ export class StateWalk implements StateReport {
   /** Leaves only the data properties in `names`. Runs no getter. */
   #propertiesOf(value: object, names: Array<string>, kind: number, depth: number): Properties {
     if (names.length > this.budget + 1) throw OVER_BUDGET
-    if (Object.getOwnPropertySymbols(value).length > 0)
-      this.#lose(depth, "has a symbol as a key: use a string")
+    const symbols = Object.getOwnPropertySymbols(value)
+    if (symbols.length > 0) this.#lose(depth, "has a symbol as a key: use a string")
     this.#path.kinds[depth] = kind === ValueTag.Array ? kind : ValueTag.Object
     const values: Array<unknown> = []
     let attributes: Array<number> | undefined
@@ -283,6 +297,13 @@ export class StateWalk implements StateReport {
       names[values.push(property.value) - 1] = name
     }
     if (values.length < names.length) names.length = values.length
+    // Node keeps details of the process under the symbols of its own instances.
+    if (symbols.length > 0 && (depth === 0 || isBuiltIn(kind, Object.getPrototypeOf(value))))
+      for (const symbol of symbols) {
+        let name = String(symbol)
+        while (names.includes(name)) name += "_"
+        names[values.push(Object.getOwnPropertyDescriptor(value, symbol)?.value) - 1] = name
+      }
     return { names, values, attributes }
   }
 

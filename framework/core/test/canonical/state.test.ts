@@ -155,6 +155,39 @@ describe("anything else in a field", () => {
     expect(Object.getOwnPropertyNames(error)).toEqual(["message"])
   })
 
+  class Fee {
+    currency = "EUR"
+    #parts = [3n]
+    get parts() {
+      return this.#parts
+    }
+    get next() {
+      return new Fee()
+    }
+    get broken() {
+      return BigInt("x")
+    }
+  }
+  it.each<[string, unknown, unknown]>([
+    ["a RegExp", /a+/gi, { source: "a+", flags: "gi" }],
+    ["an ArrayBuffer", Uint8Array.of(1, 2).buffer, { bytes: Uint8Array.of(1, 2) }],
+    ["a DataView", new DataView(Uint8Array.of(1, 2).buffer, 1), { bytes: Uint8Array.of(2) }],
+    ["a boxed primitive", Object(7n), { contents: 7n }],
+    ["a URL", new URL("https://example.com/a"), expect.objectContaining({ href: "https://example.com/a" })],
+    ["Headers", new Headers({ a: "1" }), { contents: [["a", "1"]] }],
+    ["private fields", new Fee(), { currency: "EUR", parts: [3n], next: { currency: "EUR" } }],
+    ["symbols as keys", { [Symbol("a")]: 1, [Symbol("a")]: 2 }, { "Symbol(a)": 1, "Symbol(a)_": 2 }],
+    [
+      "a symbol on an array",
+      Object.assign([0], { [Symbol("a")]: 1 }),
+      Object.assign([0], { "Symbol(a)": 1 }),
+    ],
+  ])("keeps the hidden contents in a salvage: %s", (_, value, kept) => {
+    const { first, second } = reload({ first: value, second: value }, { accepts: "losses" })
+    expect(first).toEqual(kept)
+    expect(second).toBe(first)
+  })
+
   const bytes = Uint8Array.of(1, 2)
   it.each<[string, unknown, unknown]>([
     ["a proxy", new Proxy({ a: [1] }, {}), { a: [1] }],
