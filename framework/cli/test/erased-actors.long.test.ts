@@ -1,7 +1,7 @@
-import { appendFileSync, globSync, mkdirSync } from "node:fs"
-import { dirname } from "node:path"
+import { appendFileSync, cpSync, globSync, mkdirSync } from "node:fs"
+import { basename } from "node:path"
 import { GroupName, Partition } from "@lockstep/core"
-import { openConnection, truncateLog, updateStream } from "@lockstep/nats"
+import { describeGroup, openConnection, truncateLog, updateStream } from "@lockstep/nats"
 import { votingPartitionsOf } from "@lockstep/operator/readers"
 import { connectDynamic } from "lockstep/dynamic"
 import { expect, it, onTestFinished } from "vitest"
@@ -10,6 +10,7 @@ import { connectionOptionsOf, operatorConnectionOptionsOf } from "../src/keys/op
 import { readManifest } from "../src/manifest/read.ts"
 import { record } from "../src/rescue/recording.ts"
 import { findErasures } from "../src/rescue/rescue.ts"
+import { RescueSources } from "../src/rescue/sources.ts"
 import { checkErasures } from "../src/upgrade/erasure-check.ts"
 import { rescuingErased } from "../src/upgrade/erasure-watch.ts"
 import type { GroupUpgrade } from "../src/upgrade/plan.ts"
@@ -98,8 +99,10 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   bank.project.write("rescued.jsonl", rescued)
   expect((await bank.project.run("import", "rescued.jsonl")).stderr).toContain("First upgrade")
 
-  const [saved = ""] = globSync(bank.project.path("**/*-r0.erased-1"))
-  appendFileSync(saved, "\ntorn li")
+  const files = () => globSync(bank.project.path("**/*.erased-1")).filter((one) => !one.includes("saved"))
+  const collect = () => files().forEach((one) => cpSync(one, bank.project.path(`saved/${basename(one)}`)))
+  appendFileSync(files().find((one) => basename(one).split(".").length === 3) ?? "", "\ntorn li")
+  collect()
 
   // This call follows the gate, and the log loses it before the upgrade ends.
   const home = process.cwd()
@@ -124,7 +127,14 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
     await bank.succeed("apply")
     const lastSeq = (await bank.survey()).logs[0]?.lastSeq ?? NaN
     expect((await bank.project.run("import", "foreseen.jsonl")).stderr).toContain("before the erasure")
+    bank.project.write("restored.jsonl", foreseen.replace("foreseen", "beforeRestore"))
+    expect((await bank.project.run("import", "restored.jsonl")).stderr).toContain(
+      "before the group was restored",
+    )
     await bank.succeed("import", "rescued.jsonl")
+    expect(
+      (await bank.project.run("import", "--overwrite", "--ignore-version", "rescued.jsonl")).stderr,
+    ).toContain("a rescued row needs")
     expect([await pay(), await add("Old", 1), await add("New", 1)]).toEqual([120, 121, 101])
     expect(await bank.succeed("import", "--overwrite", "foreseen.jsonl")).toContain("1 not erased")
     expect(JSON.parse(await bank.succeed("rescue")).key).toBe("bob") // the imported actor is left out
@@ -134,12 +144,21 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   })
   const failure = await upgrading.catch(String)
   expect(failure).toContain("has erased 1 actor")
-  const found = await findErasures(await partitions(), actors, "killed")
+  const found = await findErasures(
+    await partitions(),
+    actors,
+    new RescueSources(["killed"], await describeGroup(connection, GroupName("bank"))),
+  )
   expect(found.get('Old "bob"')).toMatchObject({ isOverwritten: false })
   expect((await bank.project.run("rescue", "--from", "before.backup")).stderr).toMatch(
     /no longer has entry[^]*"bob" is erased/,
   )
-  const from = ["--from", dirname(saved)]
+  const from = ["--from", "saved"]
+  expect(await bank.project.run("rescue", ...from)).toMatchObject({
+    stdout: "",
+    stderr: expect.stringContaining("could be outdated"),
+  })
+  collect()
   expect(await bank.project.run("rescue")).toMatchObject({ code: 1, stdout: "" })
   expect(JSON.parse(await bank.succeed("rescue", ...from))).toMatchObject({
     key: "bob",
@@ -148,5 +167,6 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   await bank.succeed("import", /\S+\.jsonl/.exec(String(failure))?.[0] ?? "")
   expect([(await client.call("Old", "bob", "add", [1])).result, await add("Old", 1)]).toEqual([8, 122])
   expect((await client.call("Old", "bob", "length", [])).result).toBe(1_200_000)
+  await bank.succeed("backup", "rescued.backup")
   expect(await bank.succeed("rescue", ...from)).toBe("")
 }, 400_000)

@@ -1,12 +1,17 @@
+import { mkdirSync, rmSync } from "node:fs"
 import { Command, Replicated } from "@lockstep/actor"
-import { openConnection, startServer, updateStream } from "@lockstep/nats"
-import { createGroup, splitGroup } from "@lockstep/operator"
+import { GroupName } from "@lockstep/core"
+import { describeGroup, openConnection, startServer, updateStream } from "@lockstep/nats"
+import { compactGroup, createGroup, splitGroup, truncateLogs } from "@lockstep/operator"
 import { collectGroupStatus, votingPartitionsOf } from "@lockstep/operator/readers"
 import { stateMachine } from "@lockstep/replication"
+import { erasedFilesIn, type HostEvent } from "@lockstep/runtime"
 import { expect, it } from "vitest"
 import { HostGroup } from "../../../test/groups/hosts.ts"
 import { findErasures, lineOf } from "../src/rescue/rescue.ts"
+import { RescueSources } from "../src/rescue/sources.ts"
 
+const SOON = { timeout: 60_000 }
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 
 @Replicated({ name: "Old", version: 1, mode })
@@ -21,7 +26,7 @@ class Account {
   }
 }
 
-it("rebuilds an erased actor that a split has moved, and one that has stayed", async () => {
+it("keeps the log of erased actors until replicas have copied it, and rebuilds them after a split or a restore", async () => {
   await using server = await startServer()
   const [servers, create] = [server.url, { checkpointEveryBatches: 1 }]
   await createGroup({
@@ -44,14 +49,38 @@ it("rebuilds an erased actor that a split has moved, and one that has stayed", a
   for (const key of ["bob", "cy"]) await client.actor(Account, key).close(key.length)
   isMixed = false
   await group.stopAll()
-  await group.startAll()
-  await expect
-    .poll(() => group.hosts.map(({ status }) => status[0]?.semantics), { timeout: 60_000 })
-    .toEqual([5, 5, 5])
-  await splitGroup({ servers, partitions: 2 })
 
-  const survey = await collectGroupStatus(connection, { group: "main", patienceMs: 60_000 })
-  const found = await findErasures(votingPartitionsOf({ connection, mode, survey }), [Account], undefined)
-  const balances = Array.from(found, ([name, one]) => [name, one && JSON.parse(lineOf(one)).state.balance])
-  expect(Object.fromEntries(balances)).toEqual({ 'Old "bob"': 3, 'Old "cy"': 2 })
-}, 180_000)
+  // Lockstep 0.2.0 saves no actor. A folder in the place of its file keeps a replica from copying the log.
+  const files = () => group.names.flatMap((one) => erasedFilesIn(group.dataDir(one), "main"))
+  const blocks = files().map(({ path, logId }) => path.replace(`${logId}.erased-1`, `copied.${logId}.new`))
+  for (const { path } of files()) rmSync(path)
+  for (const path of blocks) mkdirSync(path)
+  const errors: Array<unknown> = []
+  const onEvent = (event: HostEvent) => event.event === "truncation-failed" && errors.push(event.error)
+  for (const name of group.names) await group.start(name, { truncateMarginEntries: 0, onEvent })
+  await expect.poll(() => group.hosts.map(({ status }) => status[0]?.semantics), SOON).toEqual([5, 5, 5])
+  await expect.poll(() => errors[0], SOON).toContain("truncation waits for a copy")
+  const truncate = async () => (await truncateLogs({ servers, mode, marginEntries: 0 }))[0]
+  expect((await compactGroup({ servers, mode })).remains.join()).toContain("only copy")
+  await splitGroup({ servers, partitions: 2 })
+  expect(await truncate()).toMatchObject({ firstSeq: 1, obstacle: expect.stringContaining("only copy") })
+
+  const descriptor = await describeGroup(connection, GroupName("main"))
+  const rescue = async (from: Array<string>, logIds = descriptor.logIds) => {
+    const survey = await collectGroupStatus(connection, { group: "main", patienceMs: 60_000 })
+    const sources = new RescueSources(from, { ...descriptor, logIds })
+    const found = await findErasures(votingPartitionsOf({ connection, mode, survey }), [Account], sources)
+    const lines = Array.from(found.values(), (one) => one && JSON.parse(lineOf(one)))
+    return lines
+      .flatMap((one) => (one ? `${one.key} ${one.state.balance}${one.rescued.beforeRestore ? "?" : ""}` : []))
+      .toSorted()
+  }
+  expect(await rescue([])).toEqual(["bob 3", "cy 2"])
+
+  for (const path of blocks) rmSync(path, { recursive: true })
+  await expect.poll(() => files().length, SOON).toBe(3)
+  expect((await truncate())?.firstSeq).toBeGreaterThan(1)
+  expect(await rescue([])).toEqual([])
+  expect(await rescue([group.dataDir("r0")])).toEqual(["bob 3", "cy 2"])
+  expect(await rescue([group.dataDir("r0")], ["restored-0", "restored-1"])).toEqual(["bob 3?", "cy 2?"])
+}, 240_000)

@@ -49,6 +49,7 @@ export {
   UnknownGroup,
   extendGroup,
   type GroupSplits,
+  ancestryOf,
   logSemanticsOf,
   isChildLogOf,
 } from "./group/group.ts"

@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { type Server, startServer } from "@lockstep/nats"
+import { openConnection, updateStream } from "@lockstep/nats"
 import { connect, type Host, host, LogUnavailable, stateMachine, truncateLogs } from "lockstep"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { Book } from "../../runtime/test/actors.ts"
@@ -37,7 +38,14 @@ describe("truncateLogs", () => {
     server = await startServer({ configFile })
     const options = { servers: server.url, actors: [Book] }
     hosts = await Promise.all(
-      REPLICAS.map((replica) => host({ ...options, replica, create: { replicas: REPLICAS } })),
+      REPLICAS.map((replica) =>
+        host({
+          ...options,
+          replica,
+          dataDir: join(folder, replica),
+          create: { replicas: REPLICAS, checkpointEveryBatches: 50 },
+        }),
+      ),
     )
     await using client = await connect(options)
     // More data than a server delivers without flow-control replies.
@@ -51,8 +59,15 @@ describe("truncateLogs", () => {
   const truncate = (name: string, marginEntries = 10) =>
     truncateLogs({ servers: server.url, user: name, password: "secret", mode, marginEntries })
 
-  it("needs only the documented permissions", async () => {
-    expect(await truncate("operator")).toMatchObject([{ partition: 0 }])
+  it("needs only the documented permissions, also for a log of an earlier version", async () => {
+    const [first] = await truncate("operator", 50)
+    expect(first?.firstSeq).toBeGreaterThan(1)
+    await using connection = await openConnection({ servers: server.url, name: "test" })
+    await updateStream(connection, "LOG_main_0", (config) => ({
+      ...config,
+      metadata: { ...config.metadata, "lockstep.semantics": "4" },
+    }))
+    expect((await truncate("operator"))[0]?.firstSeq).toBeGreaterThan(first?.firstSeq ?? NaN)
   })
 
   it("rejects if it may not read the log", async () => {

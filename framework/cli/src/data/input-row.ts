@@ -21,8 +21,10 @@ export interface InputRow {
   /** Present if the row is a whole state. */
   readonly version?: number | undefined
   readonly unchecked?: boolean
-  /** Present if `lockstep rescue` has written the row. `isForeseen`: the actor was not yet erased then. */
-  readonly rescued?: { readonly idempotencyKeys: Uint8Array; readonly isForeseen: boolean } | undefined
+  /** Present if `lockstep rescue` has written the row. `marks` names its doubts about the state. */
+  readonly rescued?:
+    | { readonly idempotencyKeys: Uint8Array; readonly marks: ReadonlyArray<string> }
+    | undefined
   /** Throws BadValue. */
   fieldsFor(declared: ClassFields): Fields
 }

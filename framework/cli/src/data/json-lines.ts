@@ -103,7 +103,7 @@ function rescueOf(json: Json | undefined): InputRow["rescued"] {
   if (!isJsonObject(json) || typeof json["idempotencyKeys"] !== "string") return undefined
   return {
     idempotencyKeys: Buffer.from(json["idempotencyKeys"], "base64"),
-    isForeseen: json["foreseen"] === true,
+    marks: Object.keys(json).filter((name) => json[name] === true),
   }
 }
 

@@ -100,7 +100,11 @@ export class RowCheck {
       verdict.catch(() => undefined) // it is awaited after the chunk
       asked.push(verdict)
     }
-    if (row.rescued !== undefined && version > 0) {
+    if (row.rescued !== undefined) {
+      if (version === 0)
+        throw new BadValue(
+          "a rescued row needs its version and all its fields. Pass neither --only nor --ignore-version",
+        )
       ask(checkRescue(row, target))
       return [
         line,
@@ -171,7 +175,12 @@ export class RowCheck {
 
 async function checkRescue({ key, rescued }: InputRow, target: LiveClass): Promise<void> {
   const answer = await target.send(key, encode(["rescue", new Uint8Array(), 0] satisfies OperatorCall))
-  if (answer !== "kept" && rescued?.isForeseen)
+  if (answer === "kept") return
+  if (rescued?.marks.includes("beforeRestore"))
+    throw new BadValue(
+      'this state was saved before the group was restored. It is right if the actor was erased only once. Then remove "beforeRestore"',
+    )
+  if (rescued?.marks.includes("foreseen"))
     throw new BadValue(
       'this state was saved before the erasure, so it lacks any later command. First import the file of the upgrade or of a new rescue. If no command has followed, remove "foreseen"',
     )

@@ -38,7 +38,7 @@ export async function checkStoredValues(
         "run this version of Lockstep on every voter, or replace those that cannot run (docs/operating/erased-actors.md)",
     })
   const remedy =
-    "stop lockstep truncate, do not compact, and run lockstep rescue (docs/operating/erased-actors.md). After the import, the next checkpoint or backup ends this warning"
+    "stop any truncation service of an earlier version, and run lockstep rescue (docs/operating/erased-actors.md). After the import, the next checkpoint or backup ends this warning"
   let isComplete = false
   const untilMs = performance.now() + SEARCH_MS_MAX
   const search = async (): Promise<void> => {

@@ -75,5 +75,7 @@ async function truncateGroup(
         logs.map(({ partition, firstSeq, lastSeq }) => ({ partition, firstSeq, lastSeq, group })),
       ),
     )
+  for (const { partition, obstacle } of logs)
+    if (obstacle !== undefined) printStderr(`The log of ${group}/${partition} is not truncated: ${obstacle}`)
   await releaseSeeds(connection, GroupName(group))
 }

@@ -1,4 +1,4 @@
-import { Command } from "effect/cli"
+import { Command, Flag } from "effect/cli"
 import { optionalFlag, timeoutFlag } from "../flags.ts"
 import { manifestFlag, toCommandHandler } from "../subcommand.ts"
 
@@ -7,9 +7,11 @@ export const rescueCommand = Command.make(
   {
     manifest: manifestFlag,
     old: optionalFlag("old", "Path of the actors module that ran at the time (default: the manifest's)"),
-    from: optionalFlag(
-      "from",
-      "A folder with *.erased-1 files, a backup from before the erasure, or an upgrade's recording (default: replay the whole log)",
+    from: Flag.String("from").pipe(
+      Flag.withDescription(
+        "A folder with *.erased-1 files, a backup from before the erasure, or an upgrade's recording (repeatable; default: replay the whole log)",
+      ),
+      Flag.atLeast(0),
     ),
     timeout: timeoutFlag,
   },

@@ -1,7 +1,7 @@
-import { statSync } from "node:fs"
 import { resolve } from "node:path"
 import { type ActorClass, defineActor, idempotencyKeysOf, rowContentsOf } from "@lockstep/actor"
-import { invariant, partitionOf } from "@lockstep/core"
+import { GroupName, invariant, partitionOf } from "@lockstep/core"
+import { describeGroup } from "@lockstep/nats"
 import {
   downloadLatestSnapshot,
   erasedActorsIn,
@@ -12,9 +12,7 @@ import {
 } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import type { Erasure } from "@lockstep/replication"
-import { readErased, type SnapshotRecord } from "@lockstep/runtime"
 import { stringifyJson } from "@lockstep/runtime/dynamic"
-import { readArchive } from "../backup/archive.ts"
 import { annotationsOf } from "../data/exact-state.ts"
 import { writeOutput } from "../data/output.ts"
 import { jsonOfFields } from "../data/value.ts"
@@ -22,12 +20,12 @@ import { Deployment } from "../deployment/deployment.ts"
 import { loadClasses } from "../project/classes.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
-import { recordingIn } from "./recording.ts"
+import { RescueSources } from "./sources.ts"
 
 interface RescueOptions {
   readonly manifest: string
   readonly old: string | undefined
-  readonly from: string | undefined
+  readonly from: ReadonlyArray<string>
   readonly timeoutMs: number
 }
 
@@ -46,14 +44,21 @@ export async function rescueActors(options: RescueOptions): Promise<void> {
       (await loadClasses({ ...manifest, actors: resolve(options.old), placeOf: () => "--old" }))
     const types = new Set(classes.actors.map((one) => defineActor(one).type))
     const actors = (old || classes).actors.filter((one) => types.has(defineActor(one).type))
-    const partitions = votingPartitionsOf({
-      connection,
-      mode: classes.mode,
-      survey: await deployment.survey(),
-    })
-    const found = await findErasures(partitions, actors, options.from).catch((cause: unknown) => {
+    const survey = await deployment.survey()
+    const partitions = votingPartitionsOf({ connection, mode: classes.mode, survey })
+    const sources = new RescueSources(options.from, await describeGroup(connection, GroupName(survey.group)))
+    const found = await findErasures(partitions, actors, sources).catch((cause: unknown) => {
       throw new Failure("failed", `${manifest.group} cannot be replayed: ${errorMessageOf(cause)}.`, NEXT)
     })
+    const missing = sources.missingFiles(survey)
+    if (found.size > 0 && sources.hasFolder && missing.length > 0)
+      throw new Failure(
+        "refused",
+        printable(
+          `the rescued states could be outdated, because --from has no current copy of ${missing.join(", ")}.`,
+        ),
+        "copy all *.erased-1 files from the replicas' data directories, and run the same command again",
+      )
     for (const [name, erasure] of found) {
       counts[erasure ? "rebuilt" : "missing"]++
       if (erasure) await writeOutput(lineOf(erasure))
@@ -66,36 +71,32 @@ export async function rescueActors(options: RescueOptions): Promise<void> {
 }
 
 const NEXT =
-  "pass --from a folder with a replica's *.erased-1 files. Without those, pass a backup from before the erasure, and --old the code of that time (docs/operating/erased-actors.md)"
+  "pass --from a folder with the replicas' *.erased-1 files, and --old the code of that time. If that is not enough, also pass --from a backup from before the erasure (docs/operating/erased-actors.md)"
 
 /** Returns the actors that are erased, or will be. An actor that has been overwritten since is left out. */
 export async function findErasures(
   partitions: ReadonlyArray<SurveyedPartition>,
   actors: ReadonlyArray<ActorClass>,
-  from: string | undefined,
+  sources: RescueSources,
 ): Promise<ReadonlyMap<string, Erasure | undefined>> {
   const found = new Map<string, Erasure | undefined>()
   for (const partition of partitions)
     for (const name of await erasedNamesIn(downloadLatestSnapshot(partition))) found.set(name, undefined)
   const hasErased = found.size > 0
   // A split moves actors to later partitions, whose logs lack their erasure.
-  let earlier: ReadonlyArray<Erasure> = await savedIn(from, partitions[0]?.log.group ?? "")
+  let earlier = hasErased && partitions[0] ? await savedErasures(partitions[0], actors, sources) : []
   for (const partition of partitions) {
     const { log, survey } = partition
     const replay = (
       origin: ReplayOrigin = { snapshot: downloadLatestSnapshot(partition) },
     ): Promise<ReadonlyArray<Erasure>> => replayErasures(partition, actors, { ...origin, earlier })
-    const origin = hasErased ? await originOf(partition, from) : undefined
+    const origin = hasErased ? await sources.originOf(partition) : undefined
     earlier = await replay(origin).catch((cause: unknown) => {
       if (origin === undefined) throw cause
-      printStderr(
-        printable(
-          `Warning: the past of ${log.group}/${log.partition} cannot be replayed: ${errorMessageOf(cause)}.`,
-        ),
-      )
+      warnOfFailedReplay(`the past of ${log.group}/${log.partition}`, cause)
       return replay()
     })
-    for (const erasure of earlier) {
+    for (const erasure of earlier.toSorted((a, b) => orderOf(a) - orderOf(b))) {
       if (partitionOf(erasure, { partitions: survey.rosters.length, tags: survey.tags }) !== log.partition)
         continue
       if (erasure.isOverwritten) found.delete(nameOf(erasure))
@@ -105,6 +106,37 @@ export async function findErasures(
   return found
 }
 
+/** Returns the erasures that need no entry of the group's present logs. */
+async function savedErasures(
+  access: SurveyedPartition,
+  actors: ReadonlyArray<ActorClass>,
+  sources: RescueSources,
+): Promise<ReadonlyArray<Erasure>> {
+  const all: Array<Erasure> = []
+  for await (const one of sources.savedActors()) all.push(one)
+  for await (const { partition, ...origin } of sources.replacedLogs())
+    try {
+      for (const one of await replayErasures(
+        { ...access, log: { ...access.log, partition } },
+        actors,
+        origin,
+      ))
+        all.push({ ...one, isBeforeRestore: true })
+    } catch (cause) {
+      warnOfFailedReplay(`the log of ${access.log.group}/${partition} before its restore`, cause)
+    }
+  return all
+}
+
+function warnOfFailedReplay(what: string, cause: unknown): void {
+  printStderr(printable(`Warning: ${what} cannot be replayed: ${errorMessageOf(cause)}.`))
+}
+
+/** The last erasure of an actor counts. */
+function orderOf({ seq = Number.MAX_SAFE_INTEGER, isBeforeRestore }: Erasure): number {
+  return isBeforeRestore ? seq - Number.MAX_SAFE_INTEGER : seq
+}
+
 export async function erasedNamesIn(snapshot: ReplayOrigin["snapshot"]): Promise<ReadonlySet<string>> {
   const names = new Set<string>()
   for await (const record of snapshot ?? [])
@@ -112,43 +144,17 @@ export async function erasedNamesIn(snapshot: ReplayOrigin["snapshot"]): Promise
   return names
 }
 
-async function savedIn(from: string | undefined, group: string): Promise<ReadonlyArray<Erasure>> {
-  const saved = from !== undefined && statSync(from).isDirectory() ? await readErased(from, group) : []
-  if (saved.length > 0)
-    printStderr(
-      "Warning: a saved state is outdated if the group was restored since, or if its actor was erased again after you copied the files.",
-    )
-  return Array.from(saved, (one) => ({ ...one, isSameBuild: true }))
-}
-
-/** Returns undefined if nothing precedes the partition's latest checkpoint. */
-async function originOf(
-  partition: SurveyedPartition,
-  from: string | undefined,
-): Promise<ReplayOrigin | undefined> {
-  if (from === undefined)
-    return partition.survey.logs[partition.log.partition]?.firstSeq === 1 ? {} : undefined
-  if (statSync(from).isDirectory()) return recordingIn(from, partition)
-  await using records = snapshotIn(from, partition)
-  return (await records.next()).done ? undefined : { snapshot: snapshotIn(from, partition) }
-}
-
-async function* snapshotIn(archive: string, { log }: SurveyedPartition): AsyncGenerator<SnapshotRecord> {
-  let [group, partition] = ["", -1]
-  for await (const record of readArchive(archive)) {
-    if (record._tag === "Partition") partition = record.partition
-    if (record._tag === "Group") group = record.group
-    else if (group === log.group && partition === log.partition) yield record
-  }
-}
-
 /** Returns the actor's line for `lockstep import`. */
-export function lineOf({ type, key, row, seq }: Erasure): string {
+export function lineOf({ type, key, row, seq, isBeforeRestore }: Erasure): string {
   const { version, ...contents } = rowContentsOf(row)
   invariant("fields" in contents, "a salvaged row has fields")
   const state = jsonOfFields(contents.fields)
   const idempotencyKeys = Buffer.from(idempotencyKeysOf(row)).toString("base64")
-  const rescued = { idempotencyKeys, ...(seq === undefined && { foreseen: true }) }
+  const rescued = {
+    idempotencyKeys,
+    ...(seq === undefined && { foreseen: true }),
+    ...(isBeforeRestore && { beforeRestore: true }),
+  }
   return `${stringifyJson({ class: type, key, version, state, unchecked: true, ...annotationsOf(contents.fields, state), rescued })}\n`
 }
 

@@ -1,6 +1,7 @@
 import { appendFileSync, mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { basename, join } from "node:path"
+import { describeGroup } from "@lockstep/nats"
 import {
   downloadLatestSnapshot,
   type SurveyedPartition,
@@ -10,6 +11,7 @@ import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import { checkStoredValues } from "../doctor/stored-values.ts"
 import { record, recordingIn } from "../rescue/recording.ts"
 import { describeErasure, erasedNamesIn, findErasures, lineOf } from "../rescue/rescue.ts"
+import { RescueSources } from "../rescue/sources.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { mayErase } from "./erasure-check.ts"
@@ -88,7 +90,11 @@ async function rescue(
       const erased = await erasedNamesIn(downloadLatestSnapshot(partition))
       if ([...erased].every((name) => before.has(name))) continue
       const { actors } = (await loadRunningBuild(group, old)) ?? group.candidate
-      for (const [name, erasure] of await findErasures([partition], actors, folder)) {
+      const sources = new RescueSources(
+        [folder],
+        await describeGroup(partition.connection, partition.log.group),
+      )
+      for (const [name, erasure] of await findErasures([partition], actors, sources)) {
         if (before.has(name) || !erased.has(name)) continue
         if (erasure === undefined) throw new Error(printable(`the replay has not met the erasure of ${name}`))
         appendFileSync(file, lineOf(erasure), { mode: 0o600, flush: true })

@@ -99,6 +99,15 @@ export function logSemanticsOf(
   return splits?.semantics[partition - splits.firstPartitions] ?? semantics
 }
 
+/** Returns the partitions whose logs may have commands of this partition's actors, including itself. */
+export function ancestryOf({ partitions, splits }: GroupDescriptor, partition: Partition): Array<Partition> {
+  const first = splits?.firstPartitions ?? partitions
+  const ancestry = new Set<Partition>()
+  for (let count = first; count <= partition; count += first)
+    if (partitions % count === 0) ancestry.add(Partition(partition % count))
+  return [...ancestry, partition]
+}
+
 /** The settings of a group whose partitions are placed on a pool of replicas. */
 export interface GroupPlacement {
   /** The number of voters that each partition should have. */

@@ -10,12 +10,12 @@ import {
   readStreamInfo,
   seedStreamName,
   streamName,
-  truncateLog,
 } from "@lockstep/nats"
 import { encodeCompactionRequest, encodeLogPadding, type ReplicationMode } from "@lockstep/replication"
 import { ask, OFFER, STATUS } from "@lockstep/runtime"
 import { releaseSeeds } from "../backup/seed-writer.ts"
 import { appendAsOperator, findLaggingServers, PADDING_BYTES, padLog, padSeeds } from "./log-padding.ts"
+import { truncateUnlessNeeded } from "./guarded-truncation.ts"
 import { readCertificates } from "./log-certificates.ts"
 
 /** Options for {@link compactGroup}. */
@@ -189,7 +189,8 @@ class GroupCompaction {
       const { certificates } = await readCertificates(connection, log, this.#mode, seq)
       if ((certificates.durable?.seq ?? 0) < seq)
         return void this.#remains.add(`${name} is not truncated: too few replicas have stored a checkpoint`)
-      await truncateLog(connection, log, seq)
+      const obstacle = await truncateUnlessNeeded({ connection, log, mode: this.#mode }, seq)
+      if (obstacle !== undefined) return void this.#remains.add(`${name} is not truncated: ${obstacle.why}`)
     }
     for (const server of await findLaggingServers(connection, streamName(log.group, log.partition)))
       this.#remains.add(`server ${server} is down or behind, and keeps its copy of the log`)

@@ -9,6 +9,7 @@ import {
 } from "@lockstep/nats"
 import type { ReplicationMode } from "@lockstep/replication"
 import { automaticTruncationPositionOf, checkTruncationMargin, needsTruncation } from "@lockstep/runtime"
+import { type TruncationObstacle, truncateUnlessNeeded } from "./guarded-truncation.ts"
 import { readCertificates } from "./log-certificates.ts"
 
 /** Options for {@link truncateLogs}. */
@@ -35,6 +36,8 @@ export interface TruncatedLog {
   readonly firstSeq: number
   /** Position of the last entry. */
   readonly lastSeq: number
+  /** The reason that nothing was removed, if the log may be needed to rescue an erased actor. */
+  readonly obstacle?: string
 }
 
 /**
@@ -47,6 +50,9 @@ export interface TruncatedLog {
  * streams, and on `$JS.FC.>`; subscribe to `_INBOX.>`. Replicas should not have the permission to purge,
  * because purging can destroy a log. If you do trust the replicas with it, set their `truncateMarginEntries`
  * option and they truncate the log automatically.
+ *
+ * A log of Lockstep 0.2.0 or earlier keeps the only copy of an erased actor, if the function can learn of that. It
+ * needs running replicas for this, and permission to publish and subscribe on `status.>` and `transfer.>`.
  *
  * Rejects with LogUnavailable (some logs may have been truncated), ServerTooOld, UnknownGroup or
  * UnsafeSetting.
@@ -69,6 +75,8 @@ export async function truncateLogs(options: TruncateOptions): Promise<ReadonlyAr
   return await truncatePartitions(options, {
     isDue: () => Promise.resolve(true),
     cutoffOf: (checkpointSeq) => checkpointSeq - marginEntries,
+    // Programs that may not ask the replicas must keep working.
+    overrides: ({ isCertain }) => !isCertain,
   })
 }
 
@@ -94,6 +102,7 @@ interface TruncationRule {
   ): Promise<boolean>
   /** Returns the position below which entries are removed. */
   cutoffOf(checkpointSeq: number, firstSeq: number): number
+  overrides?(obstacle: TruncationObstacle): boolean
 }
 
 async function truncatePartitions(
@@ -111,7 +120,13 @@ async function truncatePartitions(
       if (!(await rule.isDue(connection, log))) continue
       const { certificates, firstSeq, lastSeq } = await readCertificates(connection, log, mode)
       const below = rule.cutoffOf(certificates.durable?.seq ?? 0, firstSeq)
-      if (below > firstSeq) await truncateLog(connection, log, below)
+      const obstacle =
+        below > firstSeq ? await truncateUnlessNeeded({ connection, log, mode }, below) : undefined
+      if (obstacle !== undefined && rule.overrides?.(obstacle) !== true) {
+        logs.push({ partition, firstSeq, lastSeq, obstacle: obstacle.why })
+        continue
+      }
+      if (obstacle !== undefined) await truncateLog(connection, log, below)
       logs.push({ partition, firstSeq: Math.max(below, firstSeq), lastSeq })
     }
     return logs

@@ -9,7 +9,6 @@ import {
   readRosterFromStreamMetadata,
   readStreamState,
   streamName,
-  truncateLog,
 } from "@lockstep/nats"
 import {
   encodeCheckpointRequest,
@@ -20,6 +19,7 @@ import {
   type ReplicationMode,
 } from "@lockstep/replication"
 import { ask, HAND_OVER, MOVE } from "@lockstep/runtime"
+import { truncateUnlessNeeded } from "../logs/guarded-truncation.ts"
 import { appendAsOperator } from "../logs/log-padding.ts"
 import { copyUntilCurrent, MembershipConflict } from "./roster-commit.ts"
 
@@ -143,7 +143,8 @@ class PartitionMove {
         return
       }
       case "Truncate":
-        await truncateLog(connection, log, step.below)
+        // An obstacle only makes the move slower.
+        await truncateUnlessNeeded({ connection, log, mode: this.#options.mode }, step.below)
         this.#isTruncated = true
         this.#stepStartMs = performance.now()
         return

@@ -16,7 +16,7 @@ import {
   GroupName,
   Partition,
 } from "@lockstep/core"
-import { describeGroup, foundersOf, logSemanticsOf, openLogTail } from "@lockstep/nats"
+import { describeGroup, foundersOf, type GroupDescriptor, logSemanticsOf } from "@lockstep/nats"
 import {
   type Checkpoint,
   CheckpointCertificateScanner,
@@ -29,6 +29,7 @@ import {
   possibleBuildsOf,
   codingOf,
   partitionReportIn,
+  readLogRange,
   SnapshotFailed,
   type SnapshotRecord,
   Trial,
@@ -85,6 +86,8 @@ export interface ReplayOrigin {
   readonly snapshot?: AsyncIterable<SnapshotRecord>
   /** A copy of the entries that follow the snapshot. It is read twice, and the log continues it if it can. */
   readonly entries?: AsyncIterable<ReadonlyArray<Entry>>
+  /** The group that has written the entries, if a restore has replaced its logs. */
+  readonly replaced?: GroupDescriptor
   /** Erasures that are known already. The result begins with them. */
   readonly earlier?: ReadonlyArray<Erasure>
 }
@@ -96,11 +99,12 @@ export interface ReplayOrigin {
 export async function replayErasures(
   access: SurveyedPartition,
   actors: ReadonlyArray<ActorClass>,
-  { snapshot, entries: copy, earlier }: ReplayOrigin,
+  origin: ReplayOrigin,
   cpuMsMax?: number,
 ): Promise<ReadonlyArray<Erasure>> {
   const { connection, log, mode } = access
-  const group = await describeGroup(connection, log.group)
+  const { snapshot, earlier, replaced } = origin
+  const group = replaced ?? (await describeGroup(connection, log.group))
   allowTelemetryInCommands()
   // A class with `values` would get the present rules.
   const definitions = new Map(
@@ -122,11 +126,12 @@ export async function replayErasures(
     { votes: mode.quorum, checkpoint: await checkpointOf(snapshot), builds: await possibleBuildsOf(actors) },
   )
   using trial = new Trial(cpuMsMax)
-  await readLog(access, replay.seq, (entries) => replay.survey(entries), copy)
-  await readLog(access, replay.seq, (entries) => trial.run(() => replay.execute(entries)), copy)
-  // If the copy has ended early, its last states may be outdated.
-  const isCurrent = replay.seq >= reportedPositionOf(access, "applied")
-  return trial.run(() => replay.finish(earlier)).filter(({ seq }) => isCurrent || seq !== undefined)
+  await readLog(access, replay.seq, (entries) => replay.survey(entries), origin)
+  await readLog(access, replay.seq, (entries) => trial.run(() => replay.execute(entries)), origin)
+  const all = trial.run(() => replay.finish(earlier))
+  if (replaced === undefined && replay.seq >= reportedPositionOf(access, "applied")) return all
+  // The copy has ended early, so its last states may be outdated.
+  return Array.from(all, (one) => ({ ...one, isOverwritten: false })).filter(({ seq }) => seq !== undefined)
 }
 
 async function checkpointOf(
@@ -140,45 +145,27 @@ async function checkpointOf(
   return header.length === 0 ? undefined : { header, rows }
 }
 
-const SILENCE_MS_MAX = 15_000
-
 async function readLog(
   access: SurveyedPartition,
   after: number,
   read: (entries: ReadonlyArray<Entry>) => void,
-  copy?: ReplayOrigin["entries"],
+  { entries: copy, replaced }: ReplayOrigin = {},
 ): Promise<void> {
   const { connection, log, survey } = access
   const { firstSeq = 0, lastSeq = 0 } = survey.logs.find(({ partition }) => partition === log.partition) ?? {}
-  const end = Math.max(lastSeq, reportedPositionOf(access, "applied")) // a survey asks the replicas last
+  const end = replaced ? Infinity : Math.max(lastSeq, reportedPositionOf(access, "applied")) // a survey asks the replicas last
   const take = (entries: ReadonlyArray<Entry>): void => {
     if ((entries[0]?.seq ?? 0) > after + 1)
       throw new SnapshotFailed(`the log no longer has entry ${after + 1}`)
     read(entries.filter(({ seq }) => seq > after && seq <= end))
     after = Math.max(after, entries.at(-1)?.seq ?? 0)
   }
-  for await (const entries of copy ?? []) take(entries)
-  if (after >= end || (copy !== undefined && firstSeq > after + 1)) return
-  const { promise, resolve, reject } = Promise.withResolvers<void>()
-  const timer = setTimeout(() => reject(new SnapshotFailed("the log cannot be read")), SILENCE_MS_MAX)
-  const onEntries = (entries: ReadonlyArray<Entry>): void => {
-    try {
-      take(entries)
-      timer.refresh()
-      if (after >= end) resolve()
-    } catch (cause) {
-      reject(cause)
-    }
-  }
-  const tail = openLogTail(
-    connection,
-    { ...log, from: () => after + 1 },
-    { onLogInfo() {}, onUnavailable() {}, onEntries },
-  )
-  await promise.finally(() => {
-    clearTimeout(timer)
-    tail.close()
-  })
+  const start = after
+  // Copies overlap, and may have gaps.
+  for await (const entries of copy ?? []) if ((entries[0]?.seq ?? 0) <= after + 1) take(entries)
+  if (after >= end || (after > start && (replaced !== undefined || firstSeq > after + 1))) return
+  if (replaced !== undefined) throw new SnapshotFailed(`no copy has entry ${after + 1}`)
+  await readLogRange(connection, { ...log, after, end }, take)
 }
 
 /** Returns the partitions of a group, or none if it is no state machine. */

@@ -137,6 +137,8 @@ export interface ReplicaStatus extends CommonReplicaStatus, LogStatus, Checkpoin
   readonly stuck?: StuckStatus | undefined
   /** The version of the execution rules that a state machine's log has reached. */
   readonly semantics?: number | undefined
+  /** @internal Whether the replica began with an erased actor. Defined while it executes a state machine. */
+  readonly hasLoadedErased?: boolean | undefined
   /** @internal No incarnation of this replica has finished an entry from this position on. */
   readonly provenFrom?: number | undefined
   /** Returns the methods that are refused at the given Unix time, because their calls have been stuck. */

@@ -19,7 +19,7 @@ import {
   type ReplicationMode,
 } from "@lockstep/replication"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
-import { saveErased } from "../storage/erased-file.ts"
+import { ErasureSaver } from "./erasure-saver.ts"
 import { SalvageFile } from "../storage/salvage-file.ts"
 import { ReplicaCompaction } from "./compaction.ts"
 import { announceShutdownToPeers, finishRequests } from "./departure.ts"
@@ -62,7 +62,8 @@ export class ReplicaHost {
   readonly salvageFile: SalvageFile
   /** Undefined unless the replica could split the partition. */
   readonly divider: PartitionDivider | undefined
-  readonly #dataDir: string | undefined
+  /** Undefined unless a state machine has a data directory. Without those, the log stays whole. */
+  readonly erasures: ErasureSaver | undefined
   readonly #oldCallers: OldCallers
   #protocol: ReplicaProtocol
   readonly #parts: ReplicaComponents
@@ -109,7 +110,6 @@ export class ReplicaHost {
     invariant(options.actors[0] !== undefined, "a host must have at least one actor class")
     const mode = validatedReplicationModeOf(options.actors[0], group)
     const replications = new ReplicationTracer(place, mode.traits)
-    this.#dataDir = options.dataDir
     this.salvageFile = new SalvageFile(options.dataDir, place)
     const onEvent = (this.#onEvent = (event) => {
       if (event.event === "salvaged") this.salvageFile.add(event)
@@ -130,6 +130,7 @@ export class ReplicaHost {
     this.compaction = new ReplicaCompaction({ ...place, dataDir: options.dataDir }, this.#parts, onInput)
     const { protocol, isRestored } = this.#parts.createFirstProtocol()
     this.#protocol = protocol
+    if (mode.traits.decides === "votes") this.erasures = this.#createErasureSaver(started)
     const { applied: seq, actors } = protocol.status
     if (isRestored && seq > 0) onEvent({ event: "restored", partition, seq, actors })
     this.#reportLoss()
@@ -171,6 +172,7 @@ export class ReplicaHost {
     const [connection, place] = [this.#connection, this.#place]
     const timer = setInterval(() => {
       this.#step({ _tag: "Tick" })
+      this.erasures?.tick(this.#protocol.status)
       this.#parts.executedLogs?.recordProgress(this, performance.now())
     }, tickMs)
     const requestSubject = clientRequestSubject(place.group, place.partition, place.replica)
@@ -189,6 +191,7 @@ export class ReplicaHost {
       () => this.#log?.stopReading(),
       () => clearInterval(timer),
       () => this.divider?.close(),
+      () => this.erasures?.close(),
       () => this.#parts.checkpoints?.stopTransfers(),
       () => this.#peers.close(),
       () => this.#channels?.close(),
@@ -203,6 +206,15 @@ export class ReplicaHost {
         : []),
       ...(traits.decides === "primary" ? [subscribeToHandOverRequests(connection, place, this)] : []),
     ]
+  }
+
+  #createErasureSaver(setup: ReplicaSetup): ErasureSaver | undefined {
+    if (setup.options.dataDir === undefined) return undefined
+    const saver = new ErasureSaver(setup, setup.options.dataDir, (error) =>
+      this.#onEvent({ event: "truncation-failed", partition: setup.partition, error }),
+    )
+    saver.loaded(this.#protocol.status)
+    return saver
   }
 
   #createDivider({ options: { dataDir }, nursery }: ReplicaSetup): PartitionDivider | undefined {
@@ -452,7 +464,7 @@ export class ReplicaHost {
   }
 
   #persist({ changes, erased = [] }: ReplicaOutput & { readonly _tag: "Persist" }): void {
-    if (erased.length > 0) saveErased(this.#dataDir, this.#place, erased, this.#protocol.status.applied)
+    if (erased.length > 0) this.erasures?.save(erased, this.#protocol.status.applied)
     this.#largeActors.observeCheckpoint(changes)
     this.divider?.taken(changes)
     requirePart(this.#parts.checkpoints).persist(changes)
@@ -468,7 +480,7 @@ export class ReplicaHost {
   #truncateBelow(seq: number): void {
     // With a journal, checkpoints use journal positions, so a log position cannot release them.
     if (this.#parts.journal === undefined) this.#parts.checkpoints?.release(seq)
-    requirePart(this.#log).truncateBelow(seq)
+    if (this.erasures?.hasSaved(this.#protocol.status) !== false) requirePart(this.#log).truncateBelow(seq)
   }
 
   #halt(report: HaltReport): void {
@@ -550,6 +562,7 @@ export class ReplicaHost {
   #replaceProtocol(protocol: ReplicaProtocol): void {
     this.#log?.forgetAppends()
     this.#protocol = protocol
+    this.erasures?.loaded(protocol.status)
     this.divider?.restart()
   }
 

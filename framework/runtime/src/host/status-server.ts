@@ -7,6 +7,7 @@ import type { HostStatus } from "../reports/deprecated-names.ts"
 import type { HostOptions } from "./host-options.ts"
 import type { HostedPartitions } from "./hosted-partitions.ts"
 import { type LogStatus, partitionReportOf, type ReplicaReport } from "../reports/replica-report.ts"
+import { type ErasedFile, erasedFilesIn } from "../storage/erased-file.ts"
 import { answerOutboxQuery } from "../reports/outbox-query.ts"
 import { classShapeOf } from "../classes/class-shape.ts"
 import { OUTBOX, STATUS, isOperatorProof, LIFT, liftClaimOf } from "../control/questions.ts"
@@ -49,13 +50,14 @@ const REPORTED_SALVAGES_MAX = 20
 interface ReportedFacts extends Required<Pick<ReplicaReport, "salvages">> {
   readonly forbiddenChannels: ReadonlyArray<string>
   readonly oldCallers: ReadonlyArray<string>
+  readonly savedPartitions: ReadonlyArray<number>
   readonly storesRemovedOutbox: boolean
 }
 
 export function replicaReportOf(
   host: Reporter,
   { actors, dataDir, drainMs }: HostOptions,
-  { forbiddenChannels, oldCallers, salvages, storesRemovedOutbox }: ReportedFacts,
+  { forbiddenChannels, oldCallers, salvages, savedPartitions, storesRemovedOutbox }: ReportedFacts,
 ): ReplicaReport {
   const mode = strictestModeOf(actors, host.group)
   const { kind, traits, quorum, uses } = mode
@@ -74,6 +76,10 @@ export function replicaReportOf(
     workflows: Object.fromEntries(actors.map(defineActor).flatMap(workflowVersionsOf)),
     splits: true,
     salvages: salvages.slice(0, REPORTED_SALVAGES_MAX),
+    ...(dataDir !== undefined &&
+      traits.decides === "votes" && {
+        erasures: { savedPartitions, files: erasedFilesOf(dataDir, host.group.group) },
+      }),
     ...(splitObstacle && { splitObstacle }),
     ...(oldCallers.length > 0 && { oldCallers }),
     ...(forbiddenChannels.length > 0 && { forbiddenChannels }),
@@ -92,6 +98,14 @@ export function replicaReportOf(
         host.logs[index],
       ),
     ),
+  }
+}
+
+function erasedFilesOf(dataDir: string, group: string): Array<Pick<ErasedFile, "name" | "bytes">> {
+  try {
+    return erasedFilesIn(dataDir, group).map(({ name, bytes }) => ({ name, bytes }))
+  } catch {
+    return [] // a replica with a failed disk still reports
   }
 }
 

@@ -12,9 +12,10 @@ export function partitionFilesIn(directory: string | undefined, of: ReplicaLocat
   return names.filter((name) => name.startsWith(`${fileStemOf(of)}.`))
 }
 
-export const ERASED_SUFFIX = ".erased-1"
+/** Captures a log's id, and the first and last position if the file is a copy of that log. */
+export const ERASED_FILE = /^[^.]+\.([^.]+)(?:\.(\d+)-(\d+))?\.erased-1$/
 
 /** Whether a file belongs to an earlier log, or is evidence of a divergence or an erasure. Only an operator deletes those. */
 export function isPutAside(name: string): boolean {
-  return /\.(sqlite|journal)\.(of|diverged-at)-/.test(name) || name.endsWith(ERASED_SUFFIX)
+  return /\.(sqlite|journal)\.(of|diverged-at)-/.test(name) || ERASED_FILE.test(name)
 }

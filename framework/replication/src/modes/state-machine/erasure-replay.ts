@@ -22,6 +22,8 @@ export interface Erasure extends ErasedActor {
   readonly isSameBuild: boolean
   /** Whether an operator has given the actor a state again. */
   readonly isOverwritten?: boolean
+  /** Whether it happened in a log that a restore has replaced. */
+  readonly isBeforeRestore?: boolean
 }
 
 interface ReplayStart {

@@ -161,6 +161,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       waits: this.#reportedWaitReason,
       build: this.#cutover.status,
       semantics: this.#cutover.semantics,
+      hasLoadedErased: this.#state.executes ? actors.hasLoadedErased : undefined,
       // A replica that waits for a verdict could not see its own announcement. Any other first completes its
       // checkpoint, against which the next build checks its classes.
       mayLeave: stuck !== undefined || (this.#cutover.mayLeave && !this.#checkpoints.isTaking),

@@ -1,0 +1,119 @@
+import { appendFileSync, existsSync, renameSync, rmSync, statfsSync, writeFileSync } from "node:fs"
+import { appendFile } from "node:fs/promises"
+import { join } from "node:path"
+import type { ErasedActor } from "@lockstep/actor"
+import type { Partition } from "@lockstep/core"
+import { ancestryOf, readStreamInfo, streamName } from "@lockstep/nats"
+import type { ReplicaStatus } from "@lockstep/replication"
+import { encodeFrame } from "../backup/frames.ts"
+import { readLogRange } from "../backup/log-range.ts"
+import { erasedFileNameOf, erasedFilesIn, saveErased } from "../storage/erased-file.ts"
+import { fileStemOf } from "../storage/file-names.ts"
+import { fsyncDirectory } from "../storage/synced.ts"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import type { ReplicaSetup } from "./replica-parts.ts"
+
+const RETRY_MS = 10_000
+
+/** A process makes one copy at a time, so that the children of a split copy their parent's log once. */
+let copying: Promise<unknown> = Promise.resolve()
+
+/**
+ * Keeps what `lockstep rescue` needs out of the reach of truncation. That is each actor which this replica erases under
+ * earlier rules, and the log if the replica loads a checkpoint in which an actor is erased already.
+ */
+export class ErasureSaver {
+  readonly #setup: ReplicaSetup
+  readonly #place: ReplicaLocation
+  readonly #dataDir: string
+  readonly #logId: string
+  readonly #onError: (error: string) => void
+  /** This file exists once the copies reach rules that erase nothing. */
+  readonly #marker: string
+  /** The loaded checkpoint whose entries have no copy yet. */
+  #unsaved: { readonly seq: number } | undefined
+  #nextAttemptMs = 0
+  #isClosed = false
+
+  constructor(setup: ReplicaSetup, dataDir: string, onError: (error: string) => void) {
+    const { group, partition, replica } = (this.#setup = setup)
+    this.#place = { group: group.group, partition, replica }
+    this.#dataDir = dataDir
+    this.#logId = group.logIds[partition] ?? ""
+    this.#onError = onError
+    this.#marker = join(dataDir, `${fileStemOf(this.#place)}.copied.${this.#logId}`)
+  }
+
+  /** Whether a rescue can do without the entries that the replica has applied. */
+  hasSaved({ hasLoadedErased }: ReplicaStatus): boolean {
+    return (this.#setup.group.semantics ?? 0) >= 5 || (hasLoadedErased !== undefined && !this.#unsaved)
+  }
+
+  save(actors: ReadonlyArray<ErasedActor>, seq: number): void {
+    const saved = Array.from(actors, (actor) => ({ ...actor, seq }))
+    saveErased(this.#dataDir, erasedFileNameOf(this.#place, this.#logId), saved)
+  }
+
+  /** Takes the first status of each protocol. */
+  loaded({ hasLoadedErased, applied }: ReplicaStatus): void {
+    if (hasLoadedErased === true && !existsSync(this.#marker)) this.#unsaved = { seq: applied }
+  }
+
+  tick(status: ReplicaStatus): void {
+    const unsaved = this.#unsaved
+    if (unsaved === undefined || this.hasSaved(status) || performance.now() < this.#nextAttemptMs) return
+    if (status.stable < unsaved.seq) return // a replay finds the checkpoint by its attestations
+    this.#nextAttemptMs = Infinity
+    copying = copying.then(() => this.#copyAll(unsaved, status))
+  }
+
+  close(): void {
+    this.#isClosed = true
+  }
+
+  async #copyAll(unsaved: object, { semantics = 0 }: ReplicaStatus): Promise<void> {
+    try {
+      for (const partition of ancestryOf(this.#setup.group, this.#place.partition))
+        await this.#copy(partition)
+      this.#nextAttemptMs = 0
+      if (this.#unsaved !== unsaved || this.#isClosed) return
+      if (semantics >= 5) writeFileSync(this.#marker, "")
+      this.#unsaved = undefined
+    } catch (cause) {
+      this.#nextAttemptMs = performance.now() + RETRY_MS
+      if (!this.#isClosed)
+        this.#onError(
+          `an actor is erased, and truncation waits for a copy of the log (docs/operating/erased-actors.md): ${String(cause)}`,
+        )
+    }
+  }
+
+  async #copy(partition: Partition): Promise<void> {
+    const [{ connection, group }, dataDir] = [this.#setup, this.#dataDir]
+    const logId = group.logIds[partition] ?? ""
+    const { state } = (await readStreamInfo(connection, streamName(group.group, partition))) ?? {}
+    if (state === undefined) throw new Error("the log is gone")
+    const copies = erasedFilesIn(dataDir, group.group).filter((one) => one.logId === logId)
+    const after = Math.max(state.first_seq - 1, ...copies.map(({ range }) => range?.last ?? 0))
+    const end = state.last_seq
+    if (after >= end) return
+    const { bavail, bsize } = statfsSync(dataDir)
+    if (bavail * bsize < 2 * state.bytes) throw new Error(`${dataDir} needs ${2 * state.bytes} free bytes`)
+    const unfinished = `${this.#marker}.new`
+    try {
+      writeFileSync(unfinished, encodeFrame(group))
+      await readLogRange(connection, { group: group.group, partition, after, end }, (entries) => {
+        if (this.#isClosed) throw new Error("the replica has stopped")
+        appendFileSync(unfinished, encodeFrame(entries))
+      })
+      await appendFile(unfinished, "", { flush: true })
+      renameSync(
+        unfinished,
+        join(dataDir, erasedFileNameOf(this.#place, logId, { first: after + 1, last: end })),
+      )
+      await fsyncDirectory(dataDir)
+    } finally {
+      rmSync(unfinished, { force: true })
+    }
+  }
+}
