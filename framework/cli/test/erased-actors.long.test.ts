@@ -132,9 +132,10 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
       "before the group was restored",
     )
     await bank.succeed("import", "rescued.jsonl")
-    expect(
-      (await bank.project.run("import", "--overwrite", "--ignore-version", "rescued.jsonl")).stderr,
-    ).toContain("a rescued row needs")
+    for (const flag of ["--ignore-version", "--skip=balance"])
+      expect((await bank.project.run("import", "--overwrite", flag, "rescued.jsonl")).stderr).toContain(
+        "a rescued row needs",
+      )
     expect([await pay(), await add("Old", 1), await add("New", 1)]).toEqual([120, 121, 101])
     expect(await bank.succeed("import", "--overwrite", "foreseen.jsonl")).toContain("1 not erased")
     expect(JSON.parse(await bank.succeed("rescue")).key).toBe("bob") // the imported actor is left out

@@ -1,7 +1,7 @@
-import { mkdirSync, rmSync } from "node:fs"
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { Command, Replicated } from "@lockstep/actor"
-import { GroupName } from "@lockstep/core"
-import { describeGroup, openConnection, startServer, updateStream } from "@lockstep/nats"
+import { GroupName, Partition } from "@lockstep/core"
+import { describeGroup, openConnection, readLogSize, startServer, updateStream } from "@lockstep/nats"
 import { compactGroup, createGroup, splitGroup, truncateLogs } from "@lockstep/operator"
 import { collectGroupStatus, votingPartitionsOf } from "@lockstep/operator/readers"
 import { stateMachine } from "@lockstep/replication"
@@ -61,7 +61,9 @@ it("keeps the log of erased actors until replicas have copied it, and rebuilds t
   await expect.poll(() => group.hosts.map(({ status }) => status[0]?.semantics), SOON).toEqual([5, 5, 5])
   await expect.poll(() => errors[0], SOON).toContain("truncation waits for a copy")
   const truncate = async () => (await truncateLogs({ servers, mode, marginEntries: 0 }))[0]
-  expect((await compactGroup({ servers, mode })).remains.join()).toContain("only copy")
+  expect((await compactGroup({ servers, mode })).remains.join()).toContain("not truncated: it may have")
+  const { bytes } = await readLogSize(connection, { group: GroupName("main"), partition: Partition(0) })
+  expect(bytes).toBeLessThan(100_000) // it has no padding
   await splitGroup({ servers, partitions: 2 })
   expect(await truncate()).toMatchObject({ firstSeq: 1, obstacle: expect.stringContaining("only copy") })
 
@@ -83,4 +85,8 @@ it("keeps the log of erased actors until replicas have copied it, and rebuilds t
   expect(await rescue([])).toEqual([])
   expect(await rescue([group.dataDir("r0")])).toEqual(["bob 3", "cy 2"])
   expect(await rescue([group.dataDir("r0")], ["restored-0", "restored-1"])).toEqual(["bob 3?", "cy 2?"])
+  const path = files()[0]?.path ?? ""
+  writeFileSync(path, readFileSync(path).fill("y", 2000, 2010))
+  expect(await rescue(group.names.map((one) => group.dataDir(one)))).toEqual(["bob 3", "cy 2"])
+  expect((await compactGroup({ servers, mode })).remains.join()).toContain("only after lockstep rescue")
 }, 240_000)

@@ -102,6 +102,7 @@ export { allPeersSubject, OPERATOR_PEER, senderOfPeerSubject, voteSenderOf } fro
 export { CheckpointTransfers } from "./transport/transfers.ts"
 export { replicaSupports } from "./reports/replica-capabilities.ts"
 export { openSqlite } from "./storage/sqlite.ts"
+export { cursorAtFirstEntry } from "./backup/seed-install.ts"
 export { readLogRange } from "./backup/log-range.ts"
 export { type ErasedFile, erasedFilesIn, readErased } from "./storage/erased-file.ts"
 export { provenQuorumOf } from "./client/contract-watch.ts"

@@ -101,9 +101,9 @@ export class RowCheck {
       asked.push(verdict)
     }
     if (row.rescued !== undefined) {
-      if (version === 0)
+      if (version === 0 || options.skip?.length)
         throw new BadValue(
-          "a rescued row needs its version and all its fields. Pass neither --only nor --ignore-version",
+          "a rescued row needs its version and all its fields. Omit --only, --skip and --ignore-version",
         )
       ask(checkRescue(row, target))
       return [

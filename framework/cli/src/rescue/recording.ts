@@ -38,11 +38,11 @@ export function recordingIn(folder: string, partition: SurveyedPartition): Repla
   return { snapshot: framesIn<SnapshotRecord>(checkpoint), entries: framesIn<Array<Entry>>(log) }
 }
 
-export function framesIn<Frame>(file: string): AsyncIterable<Frame> {
+function framesIn<Frame>(file: string): AsyncIterable<Frame> {
   return {
     async *[Symbol.asyncIterator]() {
       try {
-        for await (const { value } of decodeFrames(createReadStream(file))) yield value as Frame // as it was written
+        for await (const { value } of decodeFrames(createReadStream(file))) yield value as Frame // `record` wrote it
       } catch (cause) {
         if (!(cause instanceof Malformed)) throw cause // the last frame may be torn
       }

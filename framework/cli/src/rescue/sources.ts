@@ -1,23 +1,32 @@
-import { statSync } from "node:fs"
+import { existsSync, statSync } from "node:fs"
 import { type Entry, Partition } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
 import type { GroupStatusSnapshot, ReplayOrigin, SurveyedPartition } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
-import type { Erasure } from "@lockstep/replication"
+import { type Erasure, firstPositionOf } from "@lockstep/replication"
 import { type ErasedFile, erasedFilesIn, readErased, type SnapshotRecord } from "@lockstep/runtime"
 import { readArchive } from "../backup/archive.ts"
-import { framesIn, recordingIn } from "./recording.ts"
+import { printStderr } from "../subcommand.ts"
+import { printable } from "../terminal.ts"
+import { recordingIn } from "./recording.ts"
+
+type CopyRecord = GroupDescriptor | Array<Entry>
 
 /** The folders and the backup that `--from` names, as far as they concern one group. */
 export class RescueSources {
+  /** Replays of parents fill this, and those of their children empty it. */
+  readonly #children: NonNullable<ReplayOrigin["children"]> = new Map()
   readonly #group: GroupDescriptor
   readonly #folders: ReadonlyArray<string>
   readonly #archive: string | undefined
   readonly #files: ReadonlyArray<ErasedFile>
+  readonly #damaged = new Set<string>()
 
   constructor(paths: ReadonlyArray<string>, group: GroupDescriptor) {
     this.#group = group
-    this.#folders = paths.filter((path) => statSync(path, { throwIfNoEntry: false })?.isDirectory())
+    const absent = paths.find((path) => !existsSync(path))
+    if (absent !== undefined) throw new Failure("refused", `${absent} does not exist.`, "correct --from")
+    this.#folders = paths.filter((path) => statSync(path).isDirectory())
     const archives = paths.filter((path) => !this.#folders.includes(path))
     if (archives.length > 1)
       throw new Failure(
@@ -45,19 +54,29 @@ export class RescueSources {
 
   async *savedActors(): AsyncGenerator<Erasure> {
     for (const file of this.#files.filter(({ range }) => range === undefined))
-      for await (const actor of readErased(file))
+      for await (const actor of readErased<Erasure>(file, this.#onDamaged))
         yield { ...actor, isSameBuild: true, isBeforeRestore: !this.#group.logIds.includes(file.logId) }
   }
 
   /** Yields the copied logs that a restore has replaced since. */
   async *replacedLogs(): AsyncGenerator<ReplayOrigin & { readonly partition: Partition }> {
     const copies = this.#files.filter(({ range, logId }) => range && !this.#group.logIds.includes(logId))
-    for (const [logId, { path }] of new Map(copies.map((one) => [one.logId, one])))
-      for await (const replaced of framesIn<GroupDescriptor>(path)) {
-        const partition = Partition(replaced.logIds.indexOf(logId))
-        yield { ...(await this.#backupOf(partition)), partition, replaced, entries: this.#entriesOf(logId) }
-        break
+    const seen = new Set<string>()
+    for (const file of copies) {
+      const { logId } = file
+      await using records = readErased<CopyRecord>(file, this.#onDamaged)
+      const replaced: CopyRecord | undefined = (await records.next()).value
+      if (replaced === undefined || Array.isArray(replaced) || seen.has(logId)) continue
+      seen.add(logId)
+      const partition = Partition(replaced.logIds.indexOf(logId))
+      yield {
+        ...(await this.#backupOf(partition)),
+        children: this.#children,
+        partition,
+        replaced,
+        entries: this.#entriesOf(logId),
       }
+    }
   }
 
   /** Returns undefined if nothing precedes the partition's latest checkpoint. */
@@ -70,20 +89,26 @@ export class RescueSources {
     const origin =
       (await this.#backupOf(partition)) ??
       this.#folders.map((folder) => recordingIn(folder, surveyed)).find(Boolean) ??
-      (firstSeq === 1 ? {} : undefined)
-    return origin && { ...origin, entries: this.#entriesOf(logId, origin.entries) }
+      (firstSeq === 1 || firstSeq === firstPositionOf(partition) ? {} : undefined)
+    return origin && { ...origin, children: this.#children, entries: this.#entriesOf(logId, origin.entries) }
   }
 
   #entriesOf(logId: string, recorded?: ReplayOrigin["entries"]): AsyncIterable<ReadonlyArray<Entry>> {
     const copies = this.#files.filter((one) => one.range && one.logId === logId)
+    const onDamaged = this.#onDamaged
     return {
       async *[Symbol.asyncIterator]() {
         yield* recorded ?? []
-        for (const { path } of copies)
-          for await (const frame of framesIn<GroupDescriptor | Array<Entry>>(path))
-            if (Array.isArray(frame)) yield frame
+        for (const file of copies)
+          for await (const record of readErased<CopyRecord>(file, onDamaged))
+            if (Array.isArray(record)) yield record
       },
     }
+  }
+
+  readonly #onDamaged = (path: string): void => {
+    if (!this.#damaged.has(path)) printStderr(printable(`Warning: the damaged lines of ${path} are skipped.`))
+    this.#damaged.add(path)
   }
 
   async #backupOf(partition: Partition): Promise<ReplayOrigin | undefined> {

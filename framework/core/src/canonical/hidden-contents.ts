@@ -1,3 +1,5 @@
+import { classNameOf } from "./prototypes.ts"
+
 // Replicas vote on the results of this file. Change them only with `SEMANTICS_VERSION`.
 
 const { isAnyArrayBuffer, isDataView, isProxy, isRegExp } = process.getBuiltinModule("node:util").types
@@ -16,7 +18,7 @@ export function hiddenContentsOf(value: object): ReadonlyArray<Reader> {
     return [["bytes", () => new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice()]]
   const members = membersOf(value)
   const hasPrivateFields = members.some(([name, one]) => name === "constructor" && /\.#/.test(one.value))
-  if (Object.getOwnPropertyNames(value).length > 0 && !hasPrivateFields) return []
+  if (Object.getOwnPropertyNames(value).some((name) => name !== "stack") && !hasPrivateFields) return []
   const getters = members.filter(([, one]) => one.get !== undefined).map(([name]) => getter(name))
   const conversion = ["toJSON", "entries", "valueOf", "toString"].find((wanted) =>
     members.some(([name]) => name === wanted),
@@ -29,9 +31,15 @@ export function hiddenContentsOf(value: object): ReadonlyArray<Reader> {
   return [...getters, ["contents", convert]]
 }
 
-/** Returns the members of an instance's classes, without those of `Object`. */
+/** Other global classes may hold what differs between replicas, such as the time at which a `File` was made. */
+const DETERMINISTIC_GLOBALS =
+  /^(BigInt|Boolean|DOMException|FormData|Headers|Number|String|URL|URLSearchParams)$/
+
+/** Returns the members of an instance's classes. */
 function membersOf(value: object): Array<[string, PropertyDescriptor]> {
   const prototype: object | null = Object.getPrototypeOf(value)
   if (prototype === null || isProxy(prototype) || Object.getPrototypeOf(prototype) === null) return []
+  const name = classNameOf(prototype) ?? ""
+  if (Reflect.get(globalThis, name)?.prototype === prototype && !DETERMINISTIC_GLOBALS.test(name)) return []
   return [...Object.entries(Object.getOwnPropertyDescriptors(prototype)), ...membersOf(prototype)]
 }

@@ -178,11 +178,14 @@ export class StateWalk implements StateReport {
     const contents = (this.#attempt(() => hiddenContentsOf(instance)) ?? [])
       .map(([name, read]) => [name, this.#attempt(() => structuredClone(read()))] as const)
       .filter(([, value]) => value !== undefined)
-    if (contents.length === 0) return instance
-    const own = Object.entries(Object.getOwnPropertyDescriptors(instance)).filter(
-      ([name]) => name !== "stack" || !isNativeError(instance),
-    )
-    return Object.defineProperties(Object.fromEntries(contents), Object.fromEntries(own))
+    if (contents.length === 0 && !isNativeError(instance)) return instance
+    // The copy's properties are ordinary, so that a query can return it. An error's stack differs between machines.
+    const own = Object.entries(Object.getOwnPropertyDescriptors(instance))
+      .filter(
+        ([name, one]) => "value" in one && (name !== "stack" || (one.enumerable && !isNativeError(instance))),
+      )
+      .map(([name, { value }]) => [name, value])
+    return Object.fromEntries([...contents, ...own])
   }
 
   #container(kind: number, value: object, hasNoPrototype: boolean, depth: number): void {

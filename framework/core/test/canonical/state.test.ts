@@ -169,7 +169,10 @@ describe("anything else in a field", () => {
     }
   }
   it.each<[string, unknown, unknown]>([
-    ["a RegExp", /a+/gi, { source: "a+", flags: "gi" }],
+    ["a RegExp", /a+/gi, { source: "a+", flags: "gi", lastIndex: 0 }],
+    ["an error", new Error("late"), { message: "late" }],
+    ["a DOMException", new DOMException("late"), { name: "Error", message: "late", code: 0 }],
+    ["no clock reading", [new File([], "f"), new (class extends Event {})("e")], [{}, {}]],
     ["an ArrayBuffer", Uint8Array.of(1, 2).buffer, { bytes: Uint8Array.of(1, 2) }],
     ["a DataView", new DataView(Uint8Array.of(1, 2).buffer, 1), { bytes: Uint8Array.of(2) }],
     ["a boxed primitive", Object(7n), { contents: 7n }],

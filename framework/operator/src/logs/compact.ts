@@ -15,7 +15,7 @@ import { encodeCompactionRequest, encodeLogPadding, type ReplicationMode } from 
 import { ask, OFFER, STATUS } from "@lockstep/runtime"
 import { releaseSeeds } from "../backup/seed-writer.ts"
 import { appendAsOperator, findLaggingServers, PADDING_BYTES, padLog, padSeeds } from "./log-padding.ts"
-import { truncateUnlessNeeded } from "./guarded-truncation.ts"
+import { findTruncationObstacle, truncateUnlessNeeded } from "./guarded-truncation.ts"
 import { readCertificates } from "./log-certificates.ts"
 
 /** Options for {@link compactGroup}. */
@@ -179,6 +179,9 @@ class GroupCompaction {
   async #compactLog(log: LogRef, start: number): Promise<void> {
     const [connection, { entryBytesMax }] = [this.#connection, this.#group]
     const name = `the log of partition ${log.partition}`
+    const access = { connection, log, mode: this.#mode }
+    const known = await findTruncationObstacle(access, 0) // padding would fill such a log
+    if (known?.isCertain) return void this.#remains.add(`${name} is not truncated: ${known.why}`)
     for (let [left, round] = [PADDING_BYTES, 0]; left > 0; round++) {
       const padded = await padLog(connection, log, { bytesMax: left, entryBytesMax })
       if (round > 0 && padded < Math.min(left, PADDING_BYTES_MIN))
@@ -189,7 +192,7 @@ class GroupCompaction {
       const { certificates } = await readCertificates(connection, log, this.#mode, seq)
       if ((certificates.durable?.seq ?? 0) < seq)
         return void this.#remains.add(`${name} is not truncated: too few replicas have stored a checkpoint`)
-      const obstacle = await truncateUnlessNeeded({ connection, log, mode: this.#mode }, seq)
+      const obstacle = await truncateUnlessNeeded(access, seq)
       if (obstacle !== undefined) return void this.#remains.add(`${name} is not truncated: ${obstacle.why}`)
     }
     for (const server of await findLaggingServers(connection, streamName(log.group, log.partition)))

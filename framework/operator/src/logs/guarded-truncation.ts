@@ -14,15 +14,22 @@ export async function truncateUnlessNeeded(
   access: PartitionAccess,
   below: number,
 ): Promise<TruncationObstacle | undefined> {
-  const obstacle = await findObstacle(access, below).catch((cause: unknown) => {
-    if (!(cause instanceof SnapshotFailed)) throw cause
-    return { why: `it may have the only copy of an erased actor, and ${cause.message}`, isCertain: false }
-  })
+  const obstacle = await findTruncationObstacle(access, below)
   if (obstacle === undefined) await truncateLog(access.connection, access.log, below)
   return obstacle
 }
 
-async function findObstacle(
+export function findTruncationObstacle(
+  access: PartitionAccess,
+  below: number,
+): Promise<TruncationObstacle | undefined> {
+  return findUnsavedErasure(access, below).catch((cause: unknown) => {
+    if (!(cause instanceof SnapshotFailed)) throw cause
+    return { why: `the search for erased actors has failed, because ${cause.message}`, isCertain: false }
+  })
+}
+
+async function findUnsavedErasure(
   { connection, log, mode }: PartitionAccess,
   below: number,
 ): Promise<TruncationObstacle | undefined> {

@@ -16,20 +16,31 @@ import {
   GroupName,
   Partition,
 } from "@lockstep/core"
-import { describeGroup, foundersOf, type GroupDescriptor, logSemanticsOf } from "@lockstep/nats"
+import {
+  describeGroup,
+  foundersOf,
+  type GroupDescriptor,
+  logSemanticsOf,
+  REPLACING_LOG_PREFIX,
+} from "@lockstep/nats"
 import {
   type Checkpoint,
   CheckpointCertificateScanner,
   decodeBucket,
   type Erasure,
   ErasureReplay,
+  firstPositionOf,
+  type LogCursorPosition,
+  type ReplayedChild,
 } from "@lockstep/replication"
 import {
   allowTelemetryInCommands,
   possibleBuildsOf,
   codingOf,
   partitionReportIn,
+  cursorAtFirstEntry,
   readLogRange,
+  restoreRulesOf,
   SnapshotFailed,
   type SnapshotRecord,
   Trial,
@@ -88,6 +99,8 @@ export interface ReplayOrigin {
   readonly entries?: AsyncIterable<ReadonlyArray<Entry>>
   /** The group that has written the entries, if a restore has replaced its logs. */
   readonly replaced?: GroupDescriptor
+  /** The first states of partitions that have split off, by log id. A replay takes its own, and adds its children's. */
+  readonly children?: Map<string, ReplayedChild>
   /** Erasures that are known already. The result begins with them. */
   readonly earlier?: ReadonlyArray<Erasure>
 }
@@ -103,35 +116,77 @@ export async function replayErasures(
   cpuMsMax?: number,
 ): Promise<ReadonlyArray<Erasure>> {
   const { connection, log, mode } = access
-  const { snapshot, earlier, replaced } = origin
+  const { children, earlier, replaced } = origin
   const group = replaced ?? (await describeGroup(connection, log.group))
   allowTelemetryInCommands()
   // A class with `values` would get the present rules.
   const definitions = new Map(
     Array.from(defineActors(actors), ([type, one]) => [type, { ...one, values: NO_VALUES }]),
   )
-  const replay = new ErasureReplay(
-    {
-      ...log,
-      replica: ReplicaId("gate"),
-      partitions: group.splits?.firstPartitions ?? group.partitions,
-      tags: group.tags,
-      roster: initialRoster(foundersOf(group, log.partition)),
-      logId: group.logIds[log.partition] ?? "",
-      semantics: logSemanticsOf(group, log.partition) ?? LEGACY_SEMANTICS_VERSION,
-      callers: group.authority === undefined ? "anonymous" : "named",
-      determinism: "guarded",
-      definitions,
-    },
-    { votes: mode.quorum, checkpoint: await checkpointOf(snapshot), builds: await possibleBuildsOf(actors) },
-  )
-  using trial = new Trial(cpuMsMax)
-  await readLog(access, replay.seq, (entries) => replay.survey(entries), origin)
-  await readLog(access, replay.seq, (entries) => trial.run(() => replay.execute(entries)), origin)
-  const all = trial.run(() => replay.finish(earlier))
-  if (replaced === undefined && replay.seq >= reportedPositionOf(access, "applied")) return all
-  // The copy has ended early, so its last states may be outdated.
-  return Array.from(all, (one) => ({ ...one, isOverwritten: false })).filter(({ seq }) => seq !== undefined)
+  const options: ReplayOptions = {
+    ...log,
+    replica: ReplicaId("gate"),
+    partitions: group.splits?.firstPartitions ?? group.partitions,
+    tags: group.tags,
+    roster: initialRoster(foundersOf(group, log.partition)),
+    logId: group.logIds[log.partition] ?? "",
+    semantics: logSemanticsOf(group, log.partition) ?? LEGACY_SEMANTICS_VERSION,
+    callers: group.authority === undefined ? "anonymous" : "named",
+    determinism: "guarded",
+    definitions,
+  }
+  const onChild =
+    group.splits && children && ((one: ReplayedChild) => children.set(group.logIds[one.partition] ?? "", one))
+  const builds = await possibleBuildsOf(actors)
+  let failure: unknown
+  for await (const checkpoint of startsOf(access, origin, options))
+    try {
+      const replay = new ErasureReplay(options, { votes: mode.quorum, checkpoint, builds, onChild })
+      using trial = new Trial(cpuMsMax)
+      await readLog(access, replay.seq, (entries) => replay.survey(entries), origin)
+      await readLog(access, replay.seq, (entries) => trial.run(() => replay.execute(entries)), origin)
+      const all = trial.run(() => replay.finish(earlier))
+      if (replaced === undefined && replay.seq >= reportedPositionOf(access, "applied")) return all
+      // The copy has ended early, so its last states may be outdated.
+      return Array.from(all, (one) => ({ ...one, isOverwritten: false })).filter(
+        ({ seq }) => seq !== undefined,
+      )
+    } catch (cause) {
+      failure ??= cause
+    }
+  throw failure
+}
+
+type ReplayOptions = ConstructorParameters<typeof ErasureReplay>[0]
+
+/** Yields the checkpoints that the log may continue. Its attestations refute a wrong one. */
+async function* startsOf(
+  access: SurveyedPartition,
+  origin: ReplayOrigin,
+  options: ReplayOptions,
+): AsyncGenerator<Checkpoint | undefined> {
+  const [{ logId }, rules] = [options, restoreRulesOf(access.mode)]
+  const cursorAt = async (seq: number): Promise<LogCursorPosition> => {
+    let first: Entry | undefined
+    await readLog(access, seq - 1, (entries) => (first ??= entries[0]), origin)
+    if (first === undefined) throw new SnapshotFailed(`the log lacks entry ${seq}`)
+    return cursorAtFirstEntry(logId, first)
+  }
+  const [checkpoint, child] = [await checkpointOf(origin.snapshot), origin.children?.get(logId)]
+  origin.children?.delete(logId)
+  if (checkpoint === undefined && child !== undefined && rules.inherit !== undefined) {
+    const log = await cursorAt(firstPositionOf(child.partition))
+    return yield {
+      header: rules.inherit(child.handover, { ...options, log }).seal(child.root),
+      rows: child.rows,
+    }
+  }
+  yield checkpoint
+  if (checkpoint === undefined || !logId.startsWith(REPLACING_LOG_PREFIX)) return
+  // The group may have been restored from this backup.
+  const { position, root } = rules.read(checkpoint.header)
+  const log = await cursorAt(Math.max(1, position) + 1)
+  yield { ...checkpoint, header: rules.seed(checkpoint.header, { ...options, log }).seal(root) }
 }
 
 async function checkpointOf(

@@ -69,7 +69,7 @@ export class Division {
   }
 
   /** Takes the changes of the parent's next checkpoint. */
-  follow({ rows }: CheckpointChanges): void {
+  follow({ rows }: Pick<CheckpointChanges, "rows">): void {
     for (const [id, bytes] of rows) this.#changes.set(id, bytes)
   }
 

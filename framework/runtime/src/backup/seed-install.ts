@@ -225,13 +225,16 @@ export async function readFirstEntry(
   )
   try {
     const entry = await promise
-    if (entry?.seq !== seq) return "truncated"
-    const cursor = new LogCursor({ logId })
-    cursor.restore({ ...cursor.position, seq: seq - 1 })
-    cursor.follow(entry)
-    return cursor.position
+    return entry?.seq === seq ? cursorAtFirstEntry(logId, entry) : "truncated"
   } finally {
     clearTimeout(timer)
     tail.close()
   }
+}
+
+export function cursorAtFirstEntry(logId: string, entry: Entry): LogCursorPosition {
+  const cursor = new LogCursor({ logId })
+  cursor.restore({ ...cursor.position, seq: entry.seq - 1 })
+  cursor.follow(entry)
+  return cursor.position
 }

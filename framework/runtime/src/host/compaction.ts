@@ -1,9 +1,9 @@
-import { join } from "node:path"
+import { basename, join } from "node:path"
 import type { ReplicaInput, ReplicaOutput } from "@lockstep/replication"
 import type { ReplicaJournal } from "../storage/journal.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
-import { isPutAside, partitionFilesIn } from "../storage/file-names.ts"
+import { ERASED_FILE, isPutAside, partitionFilesIn } from "../storage/file-names.ts"
 
 /** The storage of one partition of a replica. */
 interface PartitionStorage {
@@ -69,8 +69,10 @@ export class ReplicaCompaction {
       await this.#storage.checkpoints?.eraseBefore(position)
       await this.#storage.journal?.eraseBefore(position + 1)
       await this.#storage.inspection.eraseEvidence()
-      return this.#filesPutAside(dataDir).map(
-        (file) => `keeps the file ${file}, which only an operator deletes`,
+      return this.#filesPutAside(dataDir).map((file) =>
+        ERASED_FILE.test(basename(file))
+          ? `keeps the file ${file}, which may have the only copy of an erased actor. Delete it only after lockstep rescue and the import`
+          : `keeps the file ${file}, which only an operator deletes`,
       )
     }
     this.#erasing = this.#erasing

@@ -1,15 +1,14 @@
-import { appendFileSync, existsSync, renameSync, rmSync, statfsSync, writeFileSync } from "node:fs"
+import { existsSync, renameSync, rmSync, statfsSync, writeFileSync } from "node:fs"
 import { appendFile } from "node:fs/promises"
 import { join } from "node:path"
 import type { ErasedActor } from "@lockstep/actor"
 import type { Partition } from "@lockstep/core"
 import { ancestryOf, readStreamInfo, streamName } from "@lockstep/nats"
 import type { ReplicaStatus } from "@lockstep/replication"
-import { encodeFrame } from "../backup/frames.ts"
 import { readLogRange } from "../backup/log-range.ts"
-import { erasedFileNameOf, erasedFilesIn, saveErased } from "../storage/erased-file.ts"
+import { appendErased, erasedFileNameOf, erasedFilesIn } from "../storage/erased-file.ts"
 import { fileStemOf } from "../storage/file-names.ts"
-import { fsyncDirectory } from "../storage/synced.ts"
+import { fsyncDirectory, fsyncPath } from "../storage/synced.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
 
@@ -50,8 +49,9 @@ export class ErasureSaver {
   }
 
   save(actors: ReadonlyArray<ErasedActor>, seq: number): void {
-    const saved = Array.from(actors, (actor) => ({ ...actor, seq }))
-    saveErased(this.#dataDir, erasedFileNameOf(this.#place, this.#logId), saved)
+    const file = join(this.#dataDir, erasedFileNameOf(this.#place, this.#logId))
+    for (const actor of actors) appendErased(file, { ...actor, seq })
+    for (const path of [file, this.#dataDir]) fsyncPath(path)
   }
 
   /** Takes the first status of each protocol. */
@@ -101,10 +101,11 @@ export class ErasureSaver {
     if (bavail * bsize < 2 * state.bytes) throw new Error(`${dataDir} needs ${2 * state.bytes} free bytes`)
     const unfinished = `${this.#marker}.new`
     try {
-      writeFileSync(unfinished, encodeFrame(group))
+      writeFileSync(unfinished, "")
+      appendErased(unfinished, group)
       await readLogRange(connection, { group: group.group, partition, after, end }, (entries) => {
         if (this.#isClosed) throw new Error("the replica has stopped")
-        appendFileSync(unfinished, encodeFrame(entries))
+        appendErased(unfinished, entries)
       })
       await appendFile(unfinished, "", { flush: true })
       renameSync(

@@ -1,13 +1,9 @@
 import { appendFileSync, createReadStream, readdirSync, statSync } from "node:fs"
 import { join } from "node:path"
 import { createInterface } from "node:readline"
-import type { ErasedActor } from "@lockstep/actor"
 import { decode, digest, encode } from "@lockstep/core"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { ERASED_FILE, fileStemOf } from "./file-names.ts"
-import { fsyncPath } from "./synced.ts"
-
-type SavedActor = ErasedActor & { readonly seq: number }
 
 /** A file that a replica has written for `lockstep rescue`. */
 export interface ErasedFile {
@@ -34,20 +30,20 @@ export function erasedFileNameOf(of: ReplicaLocation, logId: string, range?: Era
   return `${fileStemOf(of)}.${logId}${range ? `.${range.first}-${range.last}` : ""}.erased-1`
 }
 
-/** Durably adds the actors that earlier execution rules erase to a file. */
-export function saveErased(dataDir: string, name: string, actors: ReadonlyArray<SavedActor>): void {
-  const file = join(dataDir, name)
-  for (const actor of actors) {
-    const text = encode(actor).toString("base64")
-    appendFileSync(file, `\n${digest(text)} ${text}`) // the last line may be torn
-  }
-  for (const path of [file, dataDir]) fsyncPath(path)
+/** A line begins with its separator, because the one before it may be torn. */
+export function appendErased(path: string, record: unknown): void {
+  const text = encode(record).toString("base64")
+  appendFileSync(path, `\n${digest(text)} ${text}`)
 }
 
 /** Skips damaged lines. */
-export async function* readErased({ path }: ErasedFile): AsyncGenerator<SavedActor> {
+export async function* readErased<Record>(
+  { path }: ErasedFile,
+  onDamaged: (path: string) => void,
+): AsyncGenerator<Record> {
   for await (const line of createInterface(createReadStream(path))) {
     const [sum, text = ""] = line.split(" ")
-    if (sum === digest(text)) yield decode(Buffer.from(text, "base64")) as unknown as SavedActor // as saved
+    if (sum === digest(text)) yield decode(Buffer.from(text, "base64")) as Record // as saved
+    else if (line !== "") onDamaged(path)
   }
 }

@@ -3,11 +3,15 @@ import {
   type ChangeTracker,
   type ErasedActor,
   erasureReasonOf,
+  OUTBOX_CLASS,
   repairOrRescue,
 } from "@lockstep/actor"
 import type { Build, Entry, ReplicaId } from "@lockstep/core"
-import type { Checkpoint } from "../../protocol/checkpoint.ts"
+import type { Checkpoint, CheckpointChanges } from "../../protocol/checkpoint.ts"
 import { LogCursor } from "../../replica/log-cursor.ts"
+import { unlessDeleted } from "../../storage/dirty-rows.ts"
+import { Division, type Share } from "../../storage/division.ts"
+import { actorRowId } from "../../storage/row.ts"
 import { Checkpointer, decodeCheckpointHeader } from "./checkpoint.ts"
 import { STATE_MACHINE_ENTRIES } from "./entries.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
@@ -32,7 +36,11 @@ interface ReplayStart {
   readonly checkpoint: Checkpoint | undefined
   /** The builds that the classes have in each version of Lockstep. */
   readonly builds: ReadonlyArray<Build>
+  /** Receives the first state of each partition that splits off. The replay then keeps all rows. */
+  readonly onChild?: ((child: ReplayedChild) => void) | undefined
 }
+
+export type ReplayedChild = Pick<Share, "partition" | "handover" | "root"> & Pick<Checkpoint, "rows">
 
 /**
  * Executes a partition's log again, with its checkpoints, to find the actors that those erase. Pass all entries to
@@ -48,13 +56,19 @@ export class ErasureReplay {
   /** The replicas that have attested a checkpoint, by its position, each with its hash of the log. */
   readonly #attested = new Map<number, Map<ReplicaId, string>>()
   readonly #erasures: Array<Erasure> = []
+  readonly #options: StateMachineReplicaOptions
+  readonly #onChild: ReplayStart["onChild"]
+  readonly #rows: Map<string, Uint8Array | undefined> | undefined
   #isSameBuild = true
 
   /** Throws WrongBuild if the classes cannot read the checkpoint. */
-  constructor(options: StateMachineReplicaOptions, { votes, checkpoint, builds }: ReplayStart) {
+  constructor(options: StateMachineReplicaOptions, { votes, checkpoint, builds, onChild }: ReplayStart) {
     const actors = new ActorTable({ ...options, repair: repairOrRescue })
     const cursor = (this.#cursor = new LogCursor(options))
     const setup = { actors, cursor, votes, keepsCopies: true, shadow: { semantics: undefined } }
+    this.#options = options
+    this.#onChild = onChild
+    this.#rows = onChild && new Map(checkpoint?.rows)
     this.#builds = builds
     this.#votes = votes
     this.#changes = actors.trackChanges()
@@ -85,11 +99,10 @@ export class ErasureReplay {
   }
 
   execute(entries: ReadonlyArray<Entry>): void {
-    const { cutover, messaging } = this.#state
+    const { cutover } = this.#state
     for (const entry of entries) {
       if (this.#cursor.follow(entry) !== "next") throw new Error(`the log lacks entry ${this.seq + 1}`)
       const { envelope } = this.#state.apply(entry, true, [])
-      messaging?.outbox.takeChanges()
       if (envelope?._tag === "Batch" && cutover.isStated)
         this.#isSameBuild &&= this.#builds.some(({ digest }) => digest === cutover.activeDigest)
       const chains = [...(this.#attested.get(entry.seq)?.values() ?? [])]
@@ -111,9 +124,31 @@ export class ErasureReplay {
 
   #checkpoint(seq: number | undefined): void {
     this.#changes.mark(this.seq, this.#state.cutover.semantics)
-    this.#changes.take()
+    for (const { type, key, bytes } of this.#changes.take())
+      this.#rows?.set(actorRowId(type, key), unlessDeleted(bytes))
+    for (const row of this.#state.messaging?.outbox.takeChanges() ?? [])
+      this.#rows?.set(actorRowId(OUTBOX_CLASS.type, row.key), row.encode())
+    if (this.#rows !== undefined) this.#divide(this.#rows)
     this.#state.cutover.rules.checkpointed()
     for (const actor of this.#state.actors.takeErased())
       this.#erasures.push({ ...actor, seq, isSameBuild: this.#isSameBuild })
+  }
+
+  #divide(rows: CheckpointChanges["rows"]): void {
+    const { phase } = this.#state.split.state
+    if (phase._tag !== "Divided" || phase.prunedSteps > 0) return
+    const { partition: parent, tags = false } = this.#options
+    const division = new Division({ ...phase.attempt, parent, tags })
+    division.skipScan()
+    division.follow({ rows })
+    division.catchUp(Infinity)
+    const shares = division.finish(phase.handover)
+    const writes = new Map(division.takeWrites())
+    for (const { partition, handover, root } of shares) {
+      const own = [...(writes.get(partition) ?? [])].flatMap(([id, bytes]) =>
+        bytes ? [[id, bytes] as const] : [],
+      )
+      this.#onChild?.({ partition, handover, root, rows: own })
+    }
   }
 }
