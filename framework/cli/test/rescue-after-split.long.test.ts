@@ -81,7 +81,7 @@ it("keeps the log of erased actors until replicas have copied it, and rebuilds t
 
   for (const path of blocks) rmSync(path, { recursive: true })
   await expect.poll(() => files().length, SOON).toBe(3)
-  expect((await truncate())?.firstSeq).toBeGreaterThan(1)
+  await expect.poll(async () => (await truncate())?.firstSeq, SOON).toBeGreaterThan(1)
   expect(await rescue([])).toEqual([])
   expect(await rescue([group.dataDir("r0")])).toEqual(["bob 3", "cy 2"])
   expect(await rescue([group.dataDir("r0")], ["restored-0", "restored-1"])).toEqual(["bob 3?", "cy 2?"])

@@ -67,7 +67,20 @@ describe("truncateLogs", () => {
       ...config,
       metadata: { ...config.metadata, "lockstep.semantics": "4" },
     }))
-    expect((await truncate("operator"))[0]?.firstSeq).toBeGreaterThan(first?.firstSeq ?? NaN)
+    expect(await truncate("operator")).toMatchObject([
+      { firstSeq: first?.firstSeq, obstacle: expect.stringContaining("too few replicas") },
+    ])
+    const [searched] = await truncate("all", 30)
+    expect(searched?.firstSeq).toBeGreaterThan(first?.firstSeq ?? NaN)
+    await Promise.all(hosts.map((each) => each.drain()))
+    hosts = await Promise.all(
+      REPLICAS.map((replica) =>
+        host({ servers: server.url, actors: [Book], replica, dataDir: join(folder, replica) }),
+      ),
+    )
+    await expect
+      .poll(async () => (await truncate("operator"))[0]?.firstSeq)
+      .toBeGreaterThan(searched?.firstSeq ?? NaN)
   })
 
   it("rejects if it may not read the log", async () => {

@@ -47,7 +47,7 @@ export class RescueSources {
   /** Names the replicas' files of which no folder has a current copy. Any of them may have a later erasure. */
   missingFiles({ replicas }: GroupStatusSnapshot): ReadonlyArray<string> {
     return replicas
-      .flatMap(({ erasures }) => erasures?.files ?? [])
+      .flatMap(({ erasedFiles = [] }) => erasedFiles)
       .filter(({ name, bytes }) => !this.#files.some((one) => one.name === name && one.bytes === bytes))
       .map(({ name }) => name)
   }

@@ -181,7 +181,7 @@ class GroupCompaction {
     const name = `the log of partition ${log.partition}`
     const access = { connection, log, mode: this.#mode }
     const known = await findTruncationObstacle(access, 0) // padding would fill such a log
-    if (known?.isCertain) return void this.#remains.add(`${name} is not truncated: ${known.why}`)
+    if (known !== undefined) return void this.#remains.add(`${name} is not truncated: ${known}`)
     for (let [left, round] = [PADDING_BYTES, 0]; left > 0; round++) {
       const padded = await padLog(connection, log, { bytesMax: left, entryBytesMax })
       if (round > 0 && padded < Math.min(left, PADDING_BYTES_MIN))
@@ -193,7 +193,7 @@ class GroupCompaction {
       if ((certificates.durable?.seq ?? 0) < seq)
         return void this.#remains.add(`${name} is not truncated: too few replicas have stored a checkpoint`)
       const obstacle = await truncateUnlessNeeded(access, seq)
-      if (obstacle !== undefined) return void this.#remains.add(`${name} is not truncated: ${obstacle.why}`)
+      if (obstacle !== undefined) return void this.#remains.add(`${name} is not truncated: ${obstacle}`)
     }
     for (const server of await findLaggingServers(connection, streamName(log.group, log.partition)))
       this.#remains.add(`server ${server} is down or behind, and keeps its copy of the log`)

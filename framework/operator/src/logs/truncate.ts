@@ -5,11 +5,10 @@ import {
   describeGroup,
   openConnection,
   readLogSize,
-  truncateLog,
 } from "@lockstep/nats"
 import type { ReplicationMode } from "@lockstep/replication"
 import { automaticTruncationPositionOf, checkTruncationMargin, needsTruncation } from "@lockstep/runtime"
-import { type TruncationObstacle, truncateUnlessNeeded } from "./guarded-truncation.ts"
+import { truncateUnlessNeeded } from "./guarded-truncation.ts"
 import { readCertificates } from "./log-certificates.ts"
 
 /** Options for {@link truncateLogs}. */
@@ -51,8 +50,8 @@ export interface TruncatedLog {
  * because purging can destroy a log. If you do trust the replicas with it, set their `truncateMarginEntries`
  * option and they truncate the log automatically.
  *
- * A log of Lockstep 0.2.0 or earlier keeps the only copy of an erased actor, if the function can learn of that. It
- * needs running replicas for this, and permission to publish and subscribe on `status.>` and `transfer.>`.
+ * Until a state machine has finished its upgrade from Lockstep 0.2.0 or earlier, the function also searches it for
+ * erased actors, on the subjects `status.>` and `transfer.>`. If it finds one or cannot search, it reports an `obstacle`.
  *
  * Rejects with LogUnavailable (some logs may have been truncated), ServerTooOld, UnknownGroup or
  * UnsafeSetting.
@@ -75,8 +74,6 @@ export async function truncateLogs(options: TruncateOptions): Promise<ReadonlyAr
   return await truncatePartitions(options, {
     isDue: () => Promise.resolve(true),
     cutoffOf: (checkpointSeq) => checkpointSeq - marginEntries,
-    // Programs that may not ask the replicas must keep working.
-    overrides: ({ isCertain }) => !isCertain,
   })
 }
 
@@ -102,7 +99,6 @@ interface TruncationRule {
   ): Promise<boolean>
   /** Returns the position below which entries are removed. */
   cutoffOf(checkpointSeq: number, firstSeq: number): number
-  overrides?(obstacle: TruncationObstacle): boolean
 }
 
 async function truncatePartitions(
@@ -122,12 +118,8 @@ async function truncatePartitions(
       const below = rule.cutoffOf(certificates.durable?.seq ?? 0, firstSeq)
       const obstacle =
         below > firstSeq ? await truncateUnlessNeeded({ connection, log, mode }, below) : undefined
-      if (obstacle !== undefined && rule.overrides?.(obstacle) !== true) {
-        logs.push({ partition, firstSeq, lastSeq, obstacle: obstacle.why })
-        continue
-      }
-      if (obstacle !== undefined) await truncateLog(connection, log, below)
-      logs.push({ partition, firstSeq: Math.max(below, firstSeq), lastSeq })
+      if (obstacle !== undefined) logs.push({ partition, firstSeq, lastSeq, obstacle })
+      else logs.push({ partition, firstSeq: Math.max(below, firstSeq), lastSeq })
     }
     return logs
   } finally {

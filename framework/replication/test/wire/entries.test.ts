@@ -28,6 +28,7 @@ describe("the kinds of log entries", () => {
       "17 UncleanElection",
       "18 Split",
       "19 RulesAnnouncement",
+      "20 ErasuresSaved",
     ])
   })
 

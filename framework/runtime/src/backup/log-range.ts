@@ -4,10 +4,15 @@ import { SnapshotFailed } from "./snapshot.ts"
 
 const SILENCE_MS_MAX = 15_000
 
-/** Reads a log at least up to position `end`. Rejects with SnapshotFailed, or with the error of `read`. */
+/** Reads a log until it reaches `end`, or `isDone`. Rejects with SnapshotFailed, or with the error of `read`. */
 export async function readLogRange(
   connection: Connection,
-  { after, end, ...log }: LogRef & { readonly after: number; readonly end: number },
+  {
+    after,
+    end,
+    isDone,
+    ...log
+  }: LogRef & { readonly after: number; readonly end: number; readonly isDone?: () => boolean },
   read: (entries: ReadonlyArray<Entry>) => void,
 ): Promise<void> {
   const { promise, resolve, reject } = Promise.withResolvers<void>()
@@ -17,7 +22,7 @@ export async function readLogRange(
       read(entries)
       timer.refresh()
       after = Math.max(after, entries.at(-1)?.seq ?? 0)
-      if (after >= end) resolve()
+      if (after >= end || isDone?.()) resolve()
     } catch (cause) {
       reject(cause)
     }

@@ -4,7 +4,7 @@ import { join } from "node:path"
 import type { ErasedActor } from "@lockstep/actor"
 import type { Partition } from "@lockstep/core"
 import { ancestryOf, readStreamInfo, streamName } from "@lockstep/nats"
-import type { ReplicaStatus } from "@lockstep/replication"
+import { type ReplicaStatus, STATE_MACHINE_ENTRIES } from "@lockstep/replication"
 import { readLogRange } from "../backup/log-range.ts"
 import { appendErased, erasedFileNameOf, erasedFilesIn } from "../storage/erased-file.ts"
 import { fileStemOf } from "../storage/file-names.ts"
@@ -13,6 +13,7 @@ import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
 
 const RETRY_MS = 10_000
+const ANNOUNCE_EVERY_MS = 600_000
 
 /** A process makes one copy at a time, so that the children of a split copy their parent's log once. */
 let copying: Promise<unknown> = Promise.resolve()
@@ -32,6 +33,7 @@ export class ErasureSaver {
   /** The loaded checkpoint whose entries have no copy yet. */
   #unsaved: { readonly seq: number } | undefined
   #nextAttemptMs = 0
+  #announced = { durable: 0, untilMs: 0 }
   #isClosed = false
 
   constructor(setup: ReplicaSetup, dataDir: string, onError: (error: string) => void) {
@@ -43,9 +45,9 @@ export class ErasureSaver {
     this.#marker = join(dataDir, `${fileStemOf(this.#place)}.copied.${this.#logId}`)
   }
 
-  /** Whether a rescue can do without the entries that the replica has applied. */
+  /** Whether a rescue of this partition's actors can do without the entries that the replica has applied. */
   hasSaved({ hasLoadedErased }: ReplicaStatus): boolean {
-    return (this.#setup.group.semantics ?? 0) >= 5 || (hasLoadedErased !== undefined && !this.#unsaved)
+    return hasLoadedErased !== undefined && this.#unsaved === undefined
   }
 
   save(actors: ReadonlyArray<ErasedActor>, seq: number): void {
@@ -59,12 +61,24 @@ export class ErasureSaver {
     if (hasLoadedErased === true && !existsSync(this.#marker)) this.#unsaved = { seq: applied }
   }
 
-  tick(status: ReplicaStatus): void {
-    const unsaved = this.#unsaved
-    if (unsaved === undefined || this.hasSaved(status) || performance.now() < this.#nextAttemptMs) return
-    if (status.stable < unsaved.seq) return // a replay finds the checkpoint by its attestations
-    this.#nextAttemptMs = Infinity
-    copying = copying.then(() => this.#copyAll(unsaved, status))
+  /** Returns an entry to append, if any. */
+  tick(status: ReplicaStatus): Uint8Array | undefined {
+    if ((this.#setup.group.semantics ?? 0) >= 5) return undefined
+    const [unsaved, nowMs, { stable, durable, caughtUp, semantics = 0 }] = [
+      this.#unsaved,
+      performance.now(),
+      status,
+    ]
+    // A replay finds the checkpoint by its attestations, so the copy waits for them.
+    if (unsaved !== undefined && nowMs >= this.#nextAttemptMs && stable >= unsaved.seq) {
+      this.#nextAttemptMs = Infinity
+      copying = copying.then(() => this.#copyAll(unsaved, status))
+    }
+    if (!this.hasSaved(status) || !caughtUp || semantics < 5) return undefined
+    // Truncation removes the entry, and an append may fail.
+    if (durable === this.#announced.durable && nowMs < this.#announced.untilMs) return undefined
+    this.#announced = { durable, untilMs: nowMs + ANNOUNCE_EVERY_MS }
+    return STATE_MACHINE_ENTRIES.encode("ErasuresSaved", this.#place)
   }
 
   close(): void {

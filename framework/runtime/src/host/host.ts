@@ -321,9 +321,6 @@ function hostOf({
         forbiddenChannels: forbidden,
         oldCallers: oldCallers.names,
         salvages: hosted.all.flatMap(({ salvageFile }) => salvageFile.salvages),
-        savedPartitions: hosted.all.flatMap((one) =>
-          one.erasures?.hasSaved(one.status) ? one.partition : [],
-        ),
         // After a restore, the history counts the outbox as removed even if the group never had one.
         storesRemovedOutbox:
           history.removed.includes(OUTBOX_CLASS.type) &&

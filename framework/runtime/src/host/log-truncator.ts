@@ -33,11 +33,11 @@ export class LogTruncator {
   }
 
   /** Truncates the log, given that no replica needs the entries below `seq`. */
-  async truncateBelow(seq: number): Promise<void> {
+  async truncateBelow(seq: number, isAllowed: () => Promise<boolean>): Promise<void> {
     try {
       const below =
         this.#marginEntries === undefined ? await this.#automaticCutoff(seq) : seq - this.#marginEntries
-      if (below > 0) await truncateLog(this.#connection, this.#log, below)
+      if (below > 0 && (await isAllowed())) await truncateLog(this.#connection, this.#log, below)
     } catch (cause) {
       this.#pausedUntilMs = performance.now() + FAILURE_PAUSE_MS
       // Report failures only if truncation was configured. Otherwise `LogWatch` warns when the log fills up.

@@ -19,6 +19,7 @@ import {
   type ReplicationMode,
 } from "@lockstep/replication"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
+import { findUnsavedPartitions } from "../backup/saved-erasures.ts"
 import { ErasureSaver } from "./erasure-saver.ts"
 import { SalvageFile } from "../storage/salvage-file.ts"
 import { ReplicaCompaction } from "./compaction.ts"
@@ -63,7 +64,8 @@ export class ReplicaHost {
   /** Undefined unless the replica could split the partition. */
   readonly divider: PartitionDivider | undefined
   /** Undefined unless a state machine has a data directory. Without those, the log stays whole. */
-  readonly erasures: ErasureSaver | undefined
+  readonly #erasures: ErasureSaver | undefined
+  readonly #mode: ReplicationMode
   readonly #oldCallers: OldCallers
   #protocol: ReplicaProtocol
   readonly #parts: ReplicaComponents
@@ -108,7 +110,7 @@ export class ReplicaHost {
     this.#ahead = started.ahead
     const { traceKeys = false, truncateMarginEntries } = options
     invariant(options.actors[0] !== undefined, "a host must have at least one actor class")
-    const mode = validatedReplicationModeOf(options.actors[0], group)
+    const mode = (this.#mode = validatedReplicationModeOf(options.actors[0], group))
     const replications = new ReplicationTracer(place, mode.traits)
     this.salvageFile = new SalvageFile(options.dataDir, place)
     const onEvent = (this.#onEvent = (event) => {
@@ -130,7 +132,7 @@ export class ReplicaHost {
     this.compaction = new ReplicaCompaction({ ...place, dataDir: options.dataDir }, this.#parts, onInput)
     const { protocol, isRestored } = this.#parts.createFirstProtocol()
     this.#protocol = protocol
-    if (mode.traits.decides === "votes") this.erasures = this.#createErasureSaver(started)
+    if (mode.traits.decides === "votes") this.#erasures = this.#createErasureSaver(started)
     const { applied: seq, actors } = protocol.status
     if (isRestored && seq > 0) onEvent({ event: "restored", partition, seq, actors })
     this.#reportLoss()
@@ -172,7 +174,8 @@ export class ReplicaHost {
     const [connection, place] = [this.#connection, this.#place]
     const timer = setInterval(() => {
       this.#step({ _tag: "Tick" })
-      this.erasures?.tick(this.#protocol.status)
+      const saved = this.#failed ? undefined : this.#erasures?.tick(this.#protocol.status)
+      if (saved !== undefined) this.#log?.append(saved)
       this.#parts.executedLogs?.recordProgress(this, performance.now())
     }, tickMs)
     const requestSubject = clientRequestSubject(place.group, place.partition, place.replica)
@@ -191,7 +194,7 @@ export class ReplicaHost {
       () => this.#log?.stopReading(),
       () => clearInterval(timer),
       () => this.divider?.close(),
-      () => this.erasures?.close(),
+      () => this.#erasures?.close(),
       () => this.#parts.checkpoints?.stopTransfers(),
       () => this.#peers.close(),
       () => this.#channels?.close(),
@@ -464,7 +467,7 @@ export class ReplicaHost {
   }
 
   #persist({ changes, erased = [] }: ReplicaOutput & { readonly _tag: "Persist" }): void {
-    if (erased.length > 0) this.erasures?.save(erased, this.#protocol.status.applied)
+    if (erased.length > 0) this.#erasures?.save(erased, this.#protocol.status.applied)
     this.#largeActors.observeCheckpoint(changes)
     this.divider?.taken(changes)
     requirePart(this.#parts.checkpoints).persist(changes)
@@ -480,7 +483,11 @@ export class ReplicaHost {
   #truncateBelow(seq: number): void {
     // With a journal, checkpoints use journal positions, so a log position cannot release them.
     if (this.#parts.journal === undefined) this.#parts.checkpoints?.release(seq)
-    if (this.erasures?.hasSaved(this.#protocol.status) !== false) requirePart(this.#log).truncateBelow(seq)
+    requirePart(this.#log).truncateBelow(seq, async () => {
+      const saved = this.#erasures?.hasSaved(this.#protocol.status) ? this.partition : undefined
+      const unsaved = await findUnsavedPartitions(this.#connection, this.#place, this.#mode)
+      return unsaved.every((partition) => partition === saved)
+    })
   }
 
   #halt(report: HaltReport): void {
@@ -562,7 +569,7 @@ export class ReplicaHost {
   #replaceProtocol(protocol: ReplicaProtocol): void {
     this.#log?.forgetAppends()
     this.#protocol = protocol
-    this.erasures?.loaded(protocol.status)
+    this.#erasures?.loaded(protocol.status)
     this.divider?.restart()
   }
 

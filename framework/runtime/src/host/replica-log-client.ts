@@ -121,8 +121,8 @@ export class ReplicaLogClient {
    * Reports that no replica needs the log entries before position `below`. The log may then be truncated in
    * the background.
    */
-  truncateBelow(below: number): void {
-    void this.#truncator.truncateBelow(below)
+  truncateBelow(below: number, isAllowed: () => Promise<boolean>): void {
+    void this.#truncator.truncateBelow(below, isAllowed)
   }
 
   /**

@@ -50,14 +50,13 @@ const REPORTED_SALVAGES_MAX = 20
 interface ReportedFacts extends Required<Pick<ReplicaReport, "salvages">> {
   readonly forbiddenChannels: ReadonlyArray<string>
   readonly oldCallers: ReadonlyArray<string>
-  readonly savedPartitions: ReadonlyArray<number>
   readonly storesRemovedOutbox: boolean
 }
 
 export function replicaReportOf(
   host: Reporter,
   { actors, dataDir, drainMs }: HostOptions,
-  { forbiddenChannels, oldCallers, salvages, savedPartitions, storesRemovedOutbox }: ReportedFacts,
+  { forbiddenChannels, oldCallers, salvages, storesRemovedOutbox }: ReportedFacts,
 ): ReplicaReport {
   const mode = strictestModeOf(actors, host.group)
   const { kind, traits, quorum, uses } = mode
@@ -78,7 +77,7 @@ export function replicaReportOf(
     salvages: salvages.slice(0, REPORTED_SALVAGES_MAX),
     ...(dataDir !== undefined &&
       traits.decides === "votes" && {
-        erasures: { savedPartitions, files: erasedFilesOf(dataDir, host.group.group) },
+        erasedFiles: erasedFilesOf(dataDir, host.group.group),
       }),
     ...(splitObstacle && { splitObstacle }),
     ...(oldCallers.length > 0 && { oldCallers }),

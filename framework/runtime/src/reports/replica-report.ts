@@ -96,11 +96,8 @@ export interface ReplicaReport {
   readonly workflows?: Readonly<Record<string, number>>
   /** Some of the last week's `salvaged` events, one for each actor. Absent before 0.3.0. */
   readonly salvages?: ReadonlyArray<Readonly<Record<"type" | "key" | "path" | "reason", string>>>
-  /** A state machine's files for `lockstep rescue`, and the partitions whose logs it need not copy any more. Absent before 0.3.0. */
-  readonly erasures?: {
-    readonly files: ReadonlyArray<{ readonly name: string; readonly bytes: number }>
-    readonly savedPartitions: ReadonlyArray<number>
-  }
+  /** A state machine's files for `lockstep rescue`. Absent before 0.3.0. */
+  readonly erasedFiles?: ReadonlyArray<{ readonly name: string; readonly bytes: number }>
   /** Subjects of channels that the servers have forbidden the replica to use since it started. Absent if none. */
   readonly forbiddenChannels?: ReadonlyArray<string>
 }

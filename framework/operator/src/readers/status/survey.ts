@@ -128,12 +128,7 @@ const ReplicaReportSchema = z.looseObject({
     .array(z.object({ type: z.string(), key: z.string(), path: z.string(), reason: z.string() }))
     .optional()
     .catch([]),
-  erasures: z
-    .object({
-      files: z.array(z.object({ name: z.string(), bytes: z.int() })),
-      savedPartitions: z.array(z.int()),
-    })
-    .optional(),
+  erasedFiles: z.array(z.object({ name: z.string(), bytes: z.int() })).optional(),
   forbiddenChannels: z.array(z.string()).optional(),
   partitions: z.array(
     z.looseObject({

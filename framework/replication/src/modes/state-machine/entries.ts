@@ -49,6 +49,9 @@ export const STATE_MACHINE_ENTRIES = defineEntries({
     writer: replicaSource,
     body: struct({ replica, semantics: varint, isConfirmed: flag }),
   }),
+
+  /** The log's rules erase no more actors, and a replica's files have what the rescue of erased ones needs. */
+  ErasuresSaved: entryKind({ kind: 20, writer: replicaSource, body: struct({ replica }) }),
 })
 
 export type StateMachineEnvelope = EnvelopeOf<typeof STATE_MACHINE_ENTRIES.kinds>

@@ -280,6 +280,8 @@ export class PartitionState {
       case "BuildAnnouncement":
       case "AbandonBuild":
         return DONE // the cutover has read them
+      case "ErasuresSaved":
+        return DONE // only truncation reads it
       case "RulesAnnouncement":
         if (this.cutover.isStated || !this.cutover.rules.read(envelope, this.voter.roster)) return DONE
         return this.#takesRequests ? { _tag: "CheckpointRequested" } : DONE
