@@ -47,11 +47,14 @@ it("keeps the log of erased actors until replicas have copied it, and rebuilds t
   await using group = await HostGroup.start([Account], { server, create, hosting })
   await using client = await group.connect()
   for (const key of ["bob", "cy"]) await client.actor(Account, key).close(key.length)
+  const files = () => group.names.flatMap((one) => erasedFilesIn(group.dataDir(one), "main"))
+  // A replica that lags would erase an actor after its restart, and save it.
+  const counts = () => files().map(({ path }) => readFileSync(path, "utf8").trim().split("\n").length)
+  await expect.poll(counts, SOON).toEqual([2, 2, 2])
   isMixed = false
   await group.stopAll()
 
   // Lockstep 0.2.0 saves no actor. A folder in the place of its file keeps a replica from copying the log.
-  const files = () => group.names.flatMap((one) => erasedFilesIn(group.dataDir(one), "main"))
   const blocks = files().map(({ path, logId }) => path.replace(`${logId}.erased-1`, `copied.${logId}.new`))
   for (const { path } of files()) rmSync(path)
   for (const path of blocks) mkdirSync(path)
@@ -65,6 +68,9 @@ it("keeps the log of erased actors until replicas have copied it, and rebuilds t
   const { bytes } = await readLogSize(connection, { group: GroupName("main"), partition: Partition(0) })
   expect(bytes).toBeLessThan(100_000) // it has no padding
   await splitGroup({ servers, partitions: 2 })
+  // A parent that restarts no longer knows of its child's erased actor, so the child copies both logs.
+  const starts = () => files().map(({ range }) => range?.first)
+  await expect.poll(() => new Set(starts()), SOON).toEqual(new Set([1, 2 ** 40]))
   expect(await truncate()).toMatchObject({ firstSeq: 1, obstacle: expect.stringContaining("only copy") })
 
   const descriptor = await describeGroup(connection, GroupName("main"))
@@ -80,12 +86,11 @@ it("keeps the log of erased actors until replicas have copied it, and rebuilds t
   expect(await rescue([])).toEqual(["bob 3", "cy 2"])
 
   for (const path of blocks) rmSync(path, { recursive: true })
-  await expect.poll(() => files().length, SOON).toBe(3)
   await expect.poll(async () => (await truncate())?.firstSeq, SOON).toBeGreaterThan(1)
   expect(await rescue([])).toEqual([])
   expect(await rescue([group.dataDir("r0")])).toEqual(["bob 3", "cy 2"])
   expect(await rescue([group.dataDir("r0")], ["restored-0", "restored-1"])).toEqual(["bob 3?", "cy 2?"])
-  const path = files()[0]?.path ?? ""
+  const path = files().find(({ range }) => range?.first === 1)?.path ?? ""
   writeFileSync(path, readFileSync(path).fill("y", 2000, 2010))
   expect(await rescue(group.names.map((one) => group.dataDir(one)))).toEqual(["bob 3", "cy 2"])
   expect((await compactGroup({ servers, mode })).remains.join()).toContain("only after lockstep rescue")

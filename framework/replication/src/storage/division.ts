@@ -1,4 +1,4 @@
-import { isTombstone, OUTBOX_CLASS, parseActorRowId } from "@lockstep/actor"
+import { erasureReasonOf, isTombstone, OUTBOX_CLASS, parseActorRowId } from "@lockstep/actor"
 import {
   bucketDigest,
   type Digest,
@@ -162,7 +162,7 @@ export class Division {
 
 /** Collects the rows of one child. */
 class ShareBuilder {
-  /** The rows that a replica keeps in memory: all but those of existing actors. */
+  /** The rows that a replica reads at its start: all but those of existing actors, unless they are erased. */
   readonly loadedRows = new Map<string, Uint8Array>()
   readonly #tree = new StateTree()
   readonly #actorCounts = new Map<string, number>()
@@ -176,7 +176,11 @@ class ShareBuilder {
     if (!(bytes === undefined ? this.#tree.delete(id) : this.#tree.set(id, bytes))) return
     this.#writes.set(id, bytes)
     this.#isDigested = false
-    if (bytes !== undefined && (type === undefined || isTombstone(bytes))) this.loadedRows.set(id, bytes)
+    if (
+      bytes !== undefined &&
+      (type === undefined || isTombstone(bytes) || erasureReasonOf(bytes) !== undefined)
+    )
+      this.loadedRows.set(id, bytes)
     else this.loadedRows.delete(id)
     const added = this.#tree.size - this.loadedRows.size - stored
     if (type !== undefined) this.#actorCounts.set(type, (this.#actorCounts.get(type) ?? 0) + added)

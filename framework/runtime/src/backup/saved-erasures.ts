@@ -22,6 +22,7 @@ export async function findUnsavedPartitions(
   if (mode.traits.decides !== "votes") return []
   const group = await describeGroup(connection, log.group)
   if ((group.semantics ?? 0) >= 5) return []
+  if (log.partition >= group.logIds.length) return [log.partition] // its split is not yet published
   const unsaved: Array<Partition> = []
   for (const partition of group.logIds.map((_, index) => Partition(index)))
     if (
