@@ -8,7 +8,7 @@ import { type ErasedFile, erasedFilesIn, readErased, type SnapshotRecord } from 
 import { readArchive } from "../backup/archive.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
-import { recordingIn } from "./recording.ts"
+import { recordingIn } from "../deployment/recording.ts"
 
 type CopyRecord = GroupDescriptor | Array<Entry>
 

@@ -9,7 +9,7 @@ import {
 } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import { checkStoredValues } from "../doctor/stored-values.ts"
-import { record, recordingIn } from "../rescue/recording.ts"
+import { record, recordingIn } from "../deployment/recording.ts"
 import { describeErasure, erasedNamesIn, findErasures, lineOf } from "../rescue/rescue.ts"
 import { RescueSources } from "../rescue/sources.ts"
 import { printStderr } from "../subcommand.ts"
