@@ -213,8 +213,12 @@ function differingActionsOf(
   return theirs === ours ? undefined : actions
 }
 
-/** Earlier execution rules sort the keys of results, arguments and events, which is no difference between builds. */
+/**
+ * Earlier execution rules sort the keys of results, arguments and events, and word the refusal of an erased actor
+ * differently. Neither is a difference between builds.
+ */
 function identityOf(one: Outcome | Action): string {
+  if (one._tag === "Refused" && one.reason === "StateUnsupported") return one.reason
   const parts = Object.entries(one).map(([name, part]) =>
     encode(name === "args" || name === "event" ? decode(part) : part),
   )

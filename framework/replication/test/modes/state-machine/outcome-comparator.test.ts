@@ -11,6 +11,8 @@ import {
   ReplicaId,
   SessionId,
   writeReturnedOutcome,
+  encodeRefusedOutcome,
+  type RefusalReason,
 } from "@lockstep/core"
 import { beforeEach, expect, it } from "vitest"
 import { OutcomeComparator } from "../../../src/modes/state-machine/outcome-comparator.ts"
@@ -64,6 +66,16 @@ it("accepts only f+1 matching votes from voters of its partition", () => {
   expect(found()).toBeUndefined()
   for (const replica of ["r1", "r2"]) vote(replica, 5, [1])
   expect(found()).toEqual({ compared: 1, differing: 0 })
+})
+
+it.each<[RefusalReason, number]>([
+  ["StateUnsupported", 0],
+  ["InvalidArgument", 1],
+])("counts another text of %s as %i differences", (reason, differing) => {
+  const batch = { methods: [{ type: "Counter", member: "add" }], commands: [{ method: 0, key: "k" }] }
+  const own = { ...answerOf(5, [1]), outcomes: encodeRefusedOutcome(reason, "erased: a hole") }
+  comparison.compare(batch as unknown as Batch, own, encodeRefusedOutcome(reason, "a hole"))
+  expect(found()).toMatchObject({ compared: 1, differing })
 })
 
 it("drops the oldest results if no votes arrive", () => {
