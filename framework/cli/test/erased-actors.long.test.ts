@@ -1,11 +1,13 @@
-import { appendFileSync, cpSync, globSync, mkdirSync } from "node:fs"
+import { appendFileSync, cpSync, globSync, mkdirSync, rmSync } from "node:fs"
 import { basename } from "node:path"
 import { GroupName, Partition } from "@lockstep/core"
 import { describeGroup, openConnection, truncateLog, updateStream } from "@lockstep/nats"
-import { votingPartitionsOf } from "@lockstep/operator/readers"
+import { type GroupStatusSnapshot, votingPartitionsOf } from "@lockstep/operator/readers"
+import type { Failure } from "@lockstep/operator/text"
 import { connectDynamic } from "lockstep/dynamic"
 import { expect, it, onTestFinished } from "vitest"
 import { Deployment } from "../src/deployment/deployment.ts"
+import { watchForErasures } from "../src/deployment/erasure-recorder.ts"
 import { connectionOptionsOf, operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { record } from "../src/deployment/recording.ts"
@@ -66,11 +68,11 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   await pay()
 
   await using groups = await Deployment.openAll(await Deployment.readProject(file), 60_000)
-  const [deployment, survey] = [groups[0], await bank.survey()]
-  const before = {
+  const asOld = (survey: GroupStatusSnapshot) => ({
     ...survey,
     replicas: survey.replicas.map((one) => Object.assign(one, { salvages: undefined })),
-  }
+  })
+  const [deployment, before] = [groups[0], asOld(await bank.survey())]
   const upgrade = { deployment, before, label: "", candidate: deployment?.classes } as unknown as GroupUpgrade
   await expect(checkErasures(upgrade, undefined)).rejects.toThrow(
     /erases 1 actor.*Old "ada" \(state\.notes\[0\] is an instance of Fee/,
@@ -78,7 +80,19 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   const foreseen = await bank.succeed("rescue")
 
   await client.call("New", "ada", "note", [])
-  await bank.succeed("backup", "after.backup")
+  const group = { connection, group: "bank", mode: upgrade.deployment.classes.mode }
+  const endWatch = await watchForErasures(group, async () => asOld(await bank.survey()))
+  expect((await bank.project.run("backup", "after.backup")).stderr).toContain("lacks 1 erased actor")
+  const erasure = await endWatch?.().catch((cause: Failure) => cause)
+  expect(erasure?.message).toContain("has erased 1 actor of group bank")
+  const recording = /--from (\S+)/.exec(erasure?.next ?? "")?.[1] ?? ""
+  onTestFinished(() => rmSync(recording, { recursive: true }))
+  const replace = (...flags: Array<string>) => bank.project.run("restore", "--replace", "--dry-run", ...flags)
+  expect(await replace("after.backup")).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining("only copy"),
+  })
+  expect(await replace("after.backup", "--accept-erasure")).toMatchObject({ code: 0 })
   await restart()
   await expect(add("Old", 5)).rejects.toMatchObject({ code: "StateUnsupported" })
   const { stdout: findings } = await bank.project.run("doctor")
@@ -90,6 +104,7 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
     expect(findings.replaceAll(/\s+/g, " ")).toContain(found)
 
   expect(await bank.project.run("rescue", "--from", "after.backup")).toMatchObject({ code: 1, stdout: "" })
+  expect(globSync(`${recording}/*`)).toHaveLength(2)
   const rescued = foreseen.replace(',"foreseen":true', "")
   expect([await bank.succeed("rescue"), await bank.succeed("rescue", "--from", "before.backup")]).toEqual([
     rescued,

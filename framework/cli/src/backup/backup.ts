@@ -1,6 +1,7 @@
 import { GroupName } from "@lockstep/core"
 import { type Connection, openConnection, writeBackupTime } from "@lockstep/nats"
-import { errorMessageOf, Failure } from "@lockstep/operator/text"
+import { erasedActorsIn } from "@lockstep/operator/readers"
+import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
 import { announceDeployment } from "../deployment/address.ts"
 import { retryWhileUnavailable } from "../deployment/deployment.ts"
@@ -60,10 +61,18 @@ async function* recordsOf(
   await pause.begin()
   for (const access of groups)
     try {
-      for await (const record of readLiveGroup(access, without))
+      let erased = 0
+      for await (const record of readLiveGroup(access, without)) {
+        if (record._tag === "Bucket" && access.mode.traits.decides === "votes")
+          erased += erasedActorsIn(record).length
         yield record._tag === "Group" && pause.messagingGroups.has(record.group)
           ? { ...record, messaging: true }
           : record
+      }
+      if (erased > 0)
+        printStderr(
+          `Warning: the backup lacks ${formatCountOf(erased, "erased actor")} of group ${access.group}. Keep the earlier backups, and run lockstep rescue (docs/operating/erased-actors.md).`,
+        )
     } catch (cause) {
       throw cause instanceof SnapshotFailed ? copyFailure(access.group, cause.message) : cause
     }

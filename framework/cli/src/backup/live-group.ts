@@ -17,6 +17,7 @@ import type { ReplicationMode } from "@lockstep/replication"
 import { ask, type Offer, OFFER, SnapshotFailed, until, type SnapshotRecord } from "@lockstep/runtime"
 import { printStderr } from "../subcommand.ts"
 import type { ArchiveRecord } from "./archive.ts"
+import { watchForErasures } from "../deployment/erasure-recorder.ts"
 import { commonDescriptionOf, withoutFlagsOf } from "../deployment/replica-selection.ts"
 import { checkUndivided } from "./split-check.ts"
 
@@ -71,7 +72,12 @@ export async function* readLiveGroup(
       `group ${group} is being split. Nothing was written.`,
       "let lockstep apply finish the split, then run the same command again",
     )
-  yield* checkUndivided(snapshots(), { partitions, failure })
+  const endWatch = await watchForErasures(source)
+  try {
+    yield* checkUndivided(snapshots(), { partitions, failure })
+  } finally {
+    await endWatch?.()
+  }
 }
 
 class LiveGroup {

@@ -9,7 +9,7 @@ export const rescueCommand = Command.make(
     old: optionalFlag("old", "Path of the actors module that ran at the time (default: the manifest's)"),
     from: Flag.String("from").pipe(
       Flag.withDescription(
-        "A folder with *.erased-1 files, a backup from before the erasure, or an upgrade's recording (repeatable; default: replay the whole log)",
+        "A folder with *.erased-1 files, a backup from before the erasure, or a recording (repeatable; default: replay the whole log)",
       ),
       Flag.atLeast(0),
     ),

@@ -4,7 +4,6 @@ import { GroupName, invariant, partitionOf } from "@lockstep/core"
 import { describeGroup } from "@lockstep/nats"
 import {
   downloadLatestSnapshot,
-  erasedActorsIn,
   replayErasures,
   type ReplayOrigin,
   type SurveyedPartition,
@@ -17,6 +16,7 @@ import { annotationsOf } from "../data/exact-state.ts"
 import { writeOutput } from "../data/output.ts"
 import { jsonOfFields } from "../data/value.ts"
 import { Deployment } from "../deployment/deployment.ts"
+import { erasedNamesIn, nameOf } from "../deployment/erasure-recorder.ts"
 import { loadClasses } from "../project/classes.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
@@ -80,11 +80,13 @@ export async function findErasures(
   sources: RescueSources,
 ): Promise<ReadonlyMap<string, Erasure | undefined>> {
   const found = new Map<string, Erasure | undefined>()
-  for (const partition of partitions)
-    for (const name of await erasedNamesIn(downloadLatestSnapshot(partition))) found.set(name, undefined)
+  for (const name of await erasedNamesIn(...partitions.map(downloadLatestSnapshot)))
+    found.set(name, undefined)
+  const failures: Array<string> = []
   const hasErased = found.size > 0
   // A split moves actors to later partitions, whose logs lack their erasure.
-  let earlier = hasErased && partitions[0] ? await savedErasures(partitions[0], actors, sources) : []
+  let earlier =
+    hasErased && partitions[0] ? await savedErasures(partitions[0], actors, sources, failures) : []
   for (const partition of partitions) {
     const { log, survey } = partition
     const replay = (
@@ -93,7 +95,7 @@ export async function findErasures(
     const origin = hasErased ? await sources.originOf(partition) : undefined
     earlier = await replay(origin).catch((cause: unknown) => {
       if (origin === undefined) throw cause
-      warnOfFailedReplay(`the past of ${log.group}/${log.partition}`, cause)
+      printStderr(failedReplayWarningOf(`the past of ${log.group}/${log.partition}`, cause))
       return replay()
     })
     for (const erasure of earlier.toSorted((a, b) => orderOf(a) - orderOf(b))) {
@@ -103,14 +105,16 @@ export async function findErasures(
       else if (erasure.seq === undefined || found.has(nameOf(erasure))) found.set(nameOf(erasure), erasure)
     }
   }
+  if ([...found.values()].includes(undefined)) failures.forEach((one) => printStderr(one))
   return found
 }
 
-/** Returns the erasures that need no entry of the group's present logs. */
+/** Returns the erasures that need no entry of the group's present logs. Adds a warning to `failures` for each failed replay. */
 async function savedErasures(
   access: SurveyedPartition,
   actors: ReadonlyArray<ActorClass>,
   sources: RescueSources,
+  failures: Array<string>,
 ): Promise<ReadonlyArray<Erasure>> {
   const all: Array<Erasure> = []
   for await (const one of sources.savedActors()) all.push(one)
@@ -123,25 +127,20 @@ async function savedErasures(
       ))
         all.push({ ...one, isBeforeRestore: true })
     } catch (cause) {
-      warnOfFailedReplay(`the log of ${access.log.group}/${partition} before its restore`, cause)
+      failures.push(
+        failedReplayWarningOf(`the log of ${access.log.group}/${partition} before its restore`, cause),
+      )
     }
   return all
 }
 
-function warnOfFailedReplay(what: string, cause: unknown): void {
-  printStderr(printable(`Warning: ${what} cannot be replayed: ${errorMessageOf(cause)}.`))
+function failedReplayWarningOf(what: string, cause: unknown): string {
+  return printable(`Warning: ${what} cannot be replayed: ${errorMessageOf(cause)}.`)
 }
 
 /** The last erasure of an actor counts. */
 function orderOf({ seq = Number.MAX_SAFE_INTEGER, isBeforeRestore }: Erasure): number {
   return isBeforeRestore ? seq - Number.MAX_SAFE_INTEGER : seq
-}
-
-export async function erasedNamesIn(snapshot: ReplayOrigin["snapshot"]): Promise<ReadonlySet<string>> {
-  const names = new Set<string>()
-  for await (const record of snapshot ?? [])
-    for (const actor of erasedActorsIn(record)) names.add(nameOf(actor))
-  return names
 }
 
 /** Returns the actor's line for `lockstep import`. */
@@ -159,7 +158,7 @@ export function lineOf({ type, key, row, seq, isBeforeRestore }: Erasure): strin
 }
 
 export function describeErasure(name: string, erasure: Erasure | undefined): string {
-  if (erasure === undefined) return printable(`${name} is erased, but the replay has not met that.`)
+  if (erasure === undefined) return printable(`${name} is erased, and the replay began after its erasure.`)
   const { seq, loss, hasOverflowed, isSameBuild } = erasure
   const parts = [
     name,
@@ -169,8 +168,4 @@ export function describeErasure(name: string, erasure: Erasure | undefined): str
     !isSameBuild && "Check all its fields, because the group ran other code than this replay.",
   ]
   return printable(parts.filter(Boolean).join(" "))
-}
-
-function nameOf({ type, key }: Pick<Erasure, "type" | "key">): string {
-  return `${type} ${JSON.stringify(key)}`
 }

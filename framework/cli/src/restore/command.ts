@@ -21,6 +21,10 @@ export const restoreCommand = Command.make(
       "replace",
       "Replace groups that exist, and lose everything that they have acknowledged since the backup",
     ),
+    acceptErasure: switchFlag(
+      "accept-erasure",
+      "With --replace: delete the logs although the archive lacks actors that Lockstep 0.2.0 has erased",
+    ),
     otherKeys: switchFlag("other-keys", "Restore an archive of a deployment that had another authority key"),
     fromReplicas: switchFlag(
       "from-replicas",

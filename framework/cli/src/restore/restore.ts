@@ -1,4 +1,5 @@
 import { type Connection, listGroups, openConnection } from "@lockstep/nats"
+import { erasedActorsIn } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
 import { Deployment, retryWhileUnavailable } from "../deployment/deployment.ts"
@@ -14,15 +15,17 @@ import {
 } from "../backup/archive.ts"
 import { recordBackup } from "../backup/backup.ts"
 import { Progress, withProgress } from "../backup/progress.ts"
+import { nameOf } from "../deployment/erasure-recorder.ts"
 import { warnOfForgottenGroups } from "../deployment/live-groups.ts"
 import { checkNames, selectNames } from "../deployment/replica-selection.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import type { Project } from "../project/project.ts"
 import { print, printStderr } from "../subcommand.ts"
+import { printable } from "../terminal.ts"
 import { describeChannelRisks } from "./channel-warnings.ts"
 import { describeRunRisks } from "./open-runs.ts"
 import { planRebuild } from "./rebuild.ts"
-import { deleteLogs, DeletionRefused } from "./replacement.ts"
+import { deleteLogs, DeletionRefused, refusal } from "./replacement.ts"
 import { inspectSurvivors, retireSurvivors } from "../deployment/survivors.ts"
 import { RestoreTarget } from "./target.ts"
 
@@ -31,6 +34,7 @@ export interface RestoreOptions {
   readonly file: string | undefined
   readonly groups: ReadonlyArray<string>
   readonly replace: boolean
+  readonly acceptErasure: boolean
   readonly otherKeys: boolean
   readonly fromReplicas: boolean
   readonly acceptLoss: boolean
@@ -150,7 +154,27 @@ async function planFromArchive(
     if ((yield* readArchive(input)).digest !== source)
       throw new Error(`${file} was replaced during the restore`)
   }
+  if (!options.acceptErasure) await checkNoneErased(open, records)
   return { targets: open, records }
+}
+
+/** An archive lacks the actors that were erased before it, and the logs may have their only copy. */
+async function checkNoneErased(
+  all: ReadonlyArray<RestoreTarget>,
+  records: RestorePlan["records"],
+): Promise<void> {
+  const targets = all.filter(
+    ({ isReplacing, group }) => isReplacing && group.classes.mode.traits.decides === "votes",
+  )
+  if (targets.length === 0) return
+  for await (const record of onlyOf(targets, records()))
+    for (const actor of record._tag === "Bucket" ? erasedActorsIn(record) : [])
+      throw refusal(
+        printable(
+          `the archive lacks actors that an earlier version of Lockstep has erased, such as ${nameOf(actor)}. --replace deletes the logs that may have their only copy.`,
+        ),
+        "save them with lockstep rescue, and then add --accept-erasure. Or use a backup from before the erasure (docs/operating/erased-actors.md)",
+      )
 }
 
 /** Stores all seeds before it creates a log, so that no replica starts from a source that turns out damaged. */

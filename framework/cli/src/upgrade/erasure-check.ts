@@ -1,31 +1,17 @@
 import { downloadLatestSnapshot, replayErasures, votingPartitionsOf } from "@lockstep/operator/readers"
 import { errorMessageOf, formatCountOf } from "@lockstep/operator/text"
-import { type CandidateBuild, partitionReportIn } from "@lockstep/runtime"
+import type { CandidateBuild } from "@lockstep/runtime"
+import { mayErase } from "../deployment/erasure-recorder.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { type GroupUpgrade, refusal } from "./plan.ts"
 
 const NAMED_MAX = 5
 
-/** Whether a replica of 0.2.0 or earlier may still execute a state machine. Only later versions report salvages. */
-export function mayErase({ deployment, before }: GroupUpgrade): boolean {
-  const { traits, quorum } = deployment.classes.mode
-  const hasSwitched = before.rosters.every(
-    (_, partition) =>
-      before.replicas.filter((one) => (partitionReportIn(one, partition)?.semantics ?? 0) >= 5).length >=
-      quorum,
-  )
-  return (
-    traits.decides === "votes" &&
-    !hasSwitched &&
-    before.replicas.some(({ salvages }) => salvages === undefined)
-  )
-}
-
 /** Refuses an upgrade from execution rules 2 to 4 if its own checkpoint, which follows those rules, would erase an actor. */
 export async function checkErasures(group: GroupUpgrade, running: CandidateBuild | undefined): Promise<void> {
-  if (!mayErase(group)) return
   const { deployment, before, candidate, label } = group
+  if (!mayErase(deployment.classes.mode, before)) return
   if (running === undefined)
     printStderr(
       `${label}Looking for actors that the old version would erase, with the new code. If that stores other values, pass --old.`,

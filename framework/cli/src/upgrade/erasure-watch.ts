@@ -1,21 +1,15 @@
-import { appendFileSync, mkdtempSync, rmSync } from "node:fs"
-import { tmpdir } from "node:os"
-import { basename, join } from "node:path"
+import { appendFileSync, rmSync } from "node:fs"
+import { basename } from "node:path"
 import { describeGroup } from "@lockstep/nats"
-import {
-  downloadLatestSnapshot,
-  type SurveyedPartition,
-  votingPartitionsOf,
-} from "@lockstep/operator/readers"
+import { type SurveyedPartition, votingPartitionsOf } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import { checkStoredValues } from "../doctor/stored-values.ts"
-import { record, recordingIn } from "../deployment/recording.ts"
-import { describeErasure, erasedNamesIn, findErasures, lineOf } from "../rescue/rescue.ts"
+import { erasedSince, mayErase, recordAll } from "../deployment/erasure-recorder.ts"
+import { describeErasure, findErasures, lineOf } from "../rescue/rescue.ts"
 import { RescueSources } from "../rescue/sources.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
-import { mayErase } from "./erasure-check.ts"
-import { type GroupUpgrade, refusal } from "./plan.ts"
+import type { GroupUpgrade } from "./plan.ts"
 import { loadRunningBuild } from "./running-build.ts"
 
 /**
@@ -27,21 +21,13 @@ export async function rescuingErased(
   old: string | undefined,
   upgrade: () => Promise<void>,
 ): Promise<void> {
-  const groups = all.filter(mayErase)
+  const groups = all.filter(({ deployment, before }) => mayErase(deployment.classes.mode, before))
   if (groups.length === 0) return await upgrade()
-  const folder = mkdtempSync(join(tmpdir(), "lockstep-upgrade-"))
-  const recordings: Array<Disposable> = []
-  try {
-    for (const group of groups)
-      for (const partition of await partitionsOf(group)) recordings.push(await record(partition, folder))
-  } catch (cause) {
-    for (const one of recordings) one[Symbol.dispose]()
-    rmSync(folder, { recursive: true })
-    throw refusal(
-      `could not copy the checkpoints to ${tmpdir()}, in case the old version erases an actor: ${errorMessageOf(cause)}`,
-      "check lockstep status and the free space in TMPDIR, then run the same command again. Or stop the callers, and pass --skip-recording",
-    )
-  }
+  using recording = await recordAll(
+    (await Promise.all(groups.map(partitionsOf))).flat(),
+    "check lockstep status and the free space in TMPDIR, then run the same command again. Or stop the callers, and pass --skip-recording",
+  )
+  const { folder } = recording
   printStderr(
     `Recording the logs in ${folder} until the upgrade ends, in case the old version erases an actor.`,
   )
@@ -54,7 +40,6 @@ export async function rescuingErased(
         `run lockstep rescue --from ${folder} --old <the old module>, and then delete that folder`,
       ),
   )
-  for (const one of recordings) one[Symbol.dispose]()
   if (upgraded.status === "rejected") {
     if (failure !== undefined) printStderr(`Warning: ${failure.message} Next: ${failure.next}`)
     throw upgraded.reason
@@ -86,17 +71,17 @@ async function rescue(
   let count = 0
   for (const group of groups)
     for (const partition of await partitionsOf(group)) {
-      const before = await erasedNamesIn(recordingIn(folder, partition)?.snapshot)
-      const erased = await erasedNamesIn(downloadLatestSnapshot(partition))
-      if ([...erased].every((name) => before.has(name))) continue
+      const erased = await erasedSince(folder, [partition])
+      if (erased.size === 0) continue
       const { actors } = (await loadRunningBuild(group, old)) ?? group.candidate
       const sources = new RescueSources(
         [folder],
         await describeGroup(partition.connection, partition.log.group),
       )
       for (const [name, erasure] of await findErasures([partition], actors, sources)) {
-        if (before.has(name) || !erased.has(name)) continue
-        if (erasure === undefined) throw new Error(printable(`the replay has not met the erasure of ${name}`))
+        if (!erased.has(name)) continue
+        if (erasure === undefined)
+          throw new Error(printable(`the replay does not show the erasure of ${name}`))
         appendFileSync(file, lineOf(erasure), { mode: 0o600, flush: true })
         printStderr(describeErasure(name, erasure))
         count++

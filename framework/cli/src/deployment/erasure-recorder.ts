@@ -1,0 +1,127 @@
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { basename, join } from "node:path"
+import { GroupName } from "@lockstep/core"
+import { type Connection, describeGroup } from "@lockstep/nats"
+import {
+  collectGroupStatus,
+  downloadLatestSnapshot,
+  erasedActorsIn,
+  type GroupStatusSnapshot,
+  type ReplayOrigin,
+  type SurveyedPartition,
+  votingPartitionsOf,
+} from "@lockstep/operator/readers"
+import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
+import type { Erasure, ReplicationMode } from "@lockstep/replication"
+import { partitionReportIn } from "@lockstep/runtime"
+import { record, recordingIn } from "./recording.ts"
+
+interface RunningGroup {
+  readonly connection: Connection
+  readonly group: string
+  readonly mode: ReplicationMode
+}
+
+/** Runs work that makes a group take a checkpoint. See {@link watchForErasures}. */
+export async function watchingForErasures<Result>(
+  group: RunningGroup,
+  work: () => Promise<Result>,
+): Promise<Result> {
+  const endWatch = await watchForErasures(group)
+  try {
+    return await work()
+  } finally {
+    await endWatch?.()
+  }
+}
+
+/**
+ * Records a group whose next checkpoint may erase an actor, because that checkpoint also replaces the last one from which
+ * a rescue could start. Returns a function that ends the recording. It throws a `Failure`, and keeps the files, if an
+ * actor has been erased.
+ */
+export async function watchForErasures(
+  { connection, group, mode }: RunningGroup,
+  survey = (): Promise<GroupStatusSnapshot> => collectGroupStatus(connection, { group }),
+): Promise<(() => Promise<void>) | undefined> {
+  if (mode.traits.decides !== "votes") return undefined
+  if (((await describeGroup(connection, GroupName(group))).semantics ?? 0) >= 5) return undefined
+  const before = await survey()
+  if (!mayErase(mode, before)) return undefined
+  const recording = await recordAll(
+    votingPartitionsOf({ connection, mode, survey: before }),
+    "check lockstep status and the free space in TMPDIR, then run the same command again",
+  )
+  const failure = (what: string): Failure =>
+    new Failure(
+      "unfinished",
+      `a checkpoint of the old version of Lockstep ${what} of group ${group}. ${recording.folder} has the commands before it.`,
+      `run lockstep rescue --from ${recording.folder} > ${basename(recording.folder)}.jsonl now, and import that file after the upgrade (docs/operating/erased-actors.md). Then run the same command again`,
+    )
+  return async () => {
+    using _ = recording
+    const erased = await survey()
+      .then((now) => erasedSince(recording.folder, votingPartitionsOf({ connection, mode, survey: now })))
+      .catch((cause: unknown) => Promise.reject(failure(`(${errorMessageOf(cause)}) may have erased actors`)))
+    if (erased.size > 0) throw failure(`has erased ${formatCountOf(erased.size, "actor")}`)
+    rmSync(recording.folder, { recursive: true })
+  }
+}
+
+/** Whether a replica of 0.2.0 or earlier may still execute a state machine. Only later versions report salvages. */
+export function mayErase(
+  { traits, quorum }: ReplicationMode,
+  { rosters, replicas }: GroupStatusSnapshot,
+): boolean {
+  const hasSwitched = rosters.every(
+    (_, partition) =>
+      replicas.filter((one) => (partitionReportIn(one, partition)?.semantics ?? 0) >= 5).length >= quorum,
+  )
+  return traits.decides === "votes" && !hasSwitched && replicas.some(({ salvages }) => salvages === undefined)
+}
+
+/** Records partitions in a new temporary folder, which outlasts the recording. `remedy` is for the refusal. */
+export async function recordAll(
+  partitions: ReadonlyArray<SurveyedPartition>,
+  remedy: string,
+): Promise<Disposable & { readonly folder: string }> {
+  const folder = mkdtempSync(join(tmpdir(), "lockstep-recording-"))
+  const recordings: Array<Disposable> = []
+  const stop = (): void => recordings.forEach((one) => one[Symbol.dispose]())
+  try {
+    for (const partition of partitions) recordings.push(await record(partition, folder))
+  } catch (cause) {
+    stop()
+    rmSync(folder, { recursive: true })
+    throw new Failure(
+      "refused",
+      `could not copy the checkpoints to ${tmpdir()}, in case the old version erases an actor: ${errorMessageOf(cause)}. Nothing was changed.`,
+      remedy,
+    )
+  }
+  return { folder, [Symbol.dispose]: stop }
+}
+
+/** Names the actors that are erased now, but were not when the recording in `folder` began. */
+export async function erasedSince(
+  folder: string,
+  partitions: ReadonlyArray<SurveyedPartition>,
+): Promise<ReadonlySet<string>> {
+  const now = await erasedNamesIn(...partitions.map(downloadLatestSnapshot))
+  const before = await erasedNamesIn(...partitions.map((one) => recordingIn(folder, one)?.snapshot))
+  return new Set([...now].filter((name) => !before.has(name)))
+}
+
+export async function erasedNamesIn(
+  ...snapshots: ReadonlyArray<ReplayOrigin["snapshot"]>
+): Promise<ReadonlySet<string>> {
+  const names = new Set<string>()
+  for (const snapshot of snapshots)
+    for await (const one of snapshot ?? []) for (const actor of erasedActorsIn(one)) names.add(nameOf(actor))
+  return names
+}
+
+export function nameOf({ type, key }: Pick<Erasure, "type" | "key">): string {
+  return `${type} ${JSON.stringify(key)}`
+}
