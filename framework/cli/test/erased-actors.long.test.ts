@@ -2,15 +2,18 @@ import { appendFileSync, cpSync, globSync, mkdirSync, rmSync } from "node:fs"
 import { basename } from "node:path"
 import { GroupName, Partition } from "@lockstep/core"
 import { describeGroup, openConnection, truncateLog, updateStream } from "@lockstep/nats"
-import { type GroupStatusSnapshot, votingPartitionsOf } from "@lockstep/operator/readers"
+import {
+  type GroupStatusSnapshot,
+  votingPartitionsOf,
+  watchForErasures,
+  record,
+} from "@lockstep/operator/readers"
 import type { Failure } from "@lockstep/operator/text"
 import { connectDynamic } from "lockstep/dynamic"
 import { expect, it, onTestFinished } from "vitest"
 import { Deployment } from "../src/deployment/deployment.ts"
-import { watchForErasures } from "../src/deployment/erasure-recorder.ts"
 import { connectionOptionsOf, operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
-import { record } from "../src/deployment/recording.ts"
 import { findErasures } from "../src/rescue/rescue.ts"
 import { RescueSources } from "../src/rescue/sources.ts"
 import { checkErasures } from "../src/upgrade/erasure-check.ts"

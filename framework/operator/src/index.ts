@@ -69,4 +69,4 @@ export {
 export { PreUpgradeCheckRunner } from "./upgrade/upgrade-gate-host.ts"
 export { carryOutSplit, splitGroup, type SplitGroupOptions, SplitUnfinished } from "./split/split-group.ts"
 export { planSplit, type SplitPlan, SplitRefused, type SplitRisks } from "./split/split-plan.ts"
-export { SplitPending } from "./split/split-state.ts"
+export { SplitPending } from "./split-state.ts"

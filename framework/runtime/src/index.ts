@@ -9,7 +9,7 @@ export {
   classShapeOf,
   isClassShapeArray,
 } from "./classes/class-shape.ts"
-export { quorumSizesOf } from "./classes/hosting.ts"
+export { quorumSizesOf, strictestModeOf } from "./classes/hosting.ts"
 export type { ActorOptions, Client } from "./client/client.ts"
 export { connect, type ConnectOptions } from "./client/connect.ts"
 export { OperatorClient } from "./client/operator-client.ts"

@@ -12,7 +12,6 @@ import { describeGroup } from "@lockstep/nats"
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { Failure, formatCountOf } from "@lockstep/operator/text"
 import type { Deployment } from "../deployment/deployment.ts"
-import { watchingForErasures } from "../deployment/erasure-recorder.ts"
 import { describeMisconfiguration, findReplicaReport } from "../deployment/readiness.ts"
 import type { ProjectGroup } from "../project/project.ts"
 import { printStderr } from "../subcommand.ts"
@@ -58,10 +57,10 @@ export async function planPlacement(
         if (moves.length > 0)
           onProgress("If this command is interrupted, run it again before you stop a replica.")
         // An earlier step may have split the group.
-        const plan = await planMoves(connection, name, pool)
-        await watchingForErasures({ connection, group: name, mode: pool.mode }, () =>
-          carryOutPlacement(connection, plan, { deadlineMs, onProgress }),
-        )
+        await carryOutPlacement(connection, await planMoves(connection, name, pool), {
+          deadlineMs,
+          onProgress,
+        })
       },
     },
   ]

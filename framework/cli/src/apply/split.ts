@@ -10,7 +10,6 @@ import {
 import { type GroupStatusSnapshot, unsettledSplitOf } from "@lockstep/operator/readers"
 import { Failure, formatCountOf } from "@lockstep/operator/text"
 import { type Deployment, waitUntilClear } from "../deployment/deployment.ts"
-import { watchingForErasures } from "../deployment/erasure-recorder.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import type { ApplyStep } from "./step.ts"
@@ -41,9 +40,7 @@ export async function planSplitting(
     )
   const onProgress = (text: string): void => printStderr(printable(`${group}: ${text}`))
   const run = (): Promise<void> =>
-    watchingForErasures({ connection, group, mode: deployment.classes.mode }, () =>
-      carryOutSplit(connection, plan, { deadlineMs, onProgress }),
-    ).catch((cause: unknown) =>
+    carryOutSplit(connection, plan, { deadlineMs, onProgress }).catch((cause: unknown) =>
       Promise.reject(cause instanceof SplitUnfinished ? failureOf(deployment, cause) : cause),
     )
   // A split that is not settled blocks those of linked groups.

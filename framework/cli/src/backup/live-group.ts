@@ -11,13 +11,12 @@ import {
   type HeldCheckpoint,
   type PartitionAccess,
 } from "@lockstep/operator"
-import { requestReplicaReports } from "@lockstep/operator/readers"
+import { requestReplicaReports, watchForErasures } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import type { ReplicationMode } from "@lockstep/replication"
 import { ask, type Offer, OFFER, SnapshotFailed, until, type SnapshotRecord } from "@lockstep/runtime"
 import { printStderr } from "../subcommand.ts"
 import type { ArchiveRecord } from "./archive.ts"
-import { watchForErasures } from "../deployment/erasure-recorder.ts"
 import { commonDescriptionOf, withoutFlagsOf } from "../deployment/replica-selection.ts"
 import { checkUndivided } from "./split-check.ts"
 

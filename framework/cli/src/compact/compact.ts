@@ -1,9 +1,8 @@
 import { type Connection, LogUnavailable, UnknownGroup } from "@lockstep/nats"
-import { compactGroupOver, type CompactionReport } from "@lockstep/operator"
+import { compactGroupOver } from "@lockstep/operator"
 import { Failure } from "@lockstep/operator/text"
 import type { ReplicationMode } from "@lockstep/replication"
 import { Deployment } from "../deployment/deployment.ts"
-import { watchingForErasures } from "../deployment/erasure-recorder.ts"
 import { findUnlistedGroups, readLiveModes } from "../deployment/live-groups.ts"
 import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { selectNames } from "../deployment/replica-selection.ts"
@@ -58,9 +57,7 @@ async function remainsAfterCompacting(
   options: { readonly mode: ReplicationMode; readonly timeoutMs: number },
 ): Promise<ReadonlyArray<string>> {
   try {
-    const { group } = manifest
-    const run = (): Promise<CompactionReport> => compactGroupOver(connection, { group, ...options })
-    return (await watchingForErasures({ connection, group, mode: options.mode }, run)).remains
+    return (await compactGroupOver(connection, { group: manifest.group, ...options })).remains
   } catch (cause) {
     if (cause instanceof UnknownGroup) return [describeMissingGroup(manifest).message]
     if (cause instanceof LogUnavailable) return [cause.detail]

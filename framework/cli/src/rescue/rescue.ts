@@ -8,6 +8,8 @@ import {
   type ReplayOrigin,
   type SurveyedPartition,
   votingPartitionsOf,
+  erasedNamesIn,
+  erasedNameOf,
 } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import type { Erasure } from "@lockstep/replication"
@@ -16,7 +18,6 @@ import { annotationsOf } from "../data/exact-state.ts"
 import { writeOutput } from "../data/output.ts"
 import { jsonOfFields } from "../data/value.ts"
 import { Deployment } from "../deployment/deployment.ts"
-import { erasedNamesIn, nameOf } from "../deployment/erasure-recorder.ts"
 import { loadClasses } from "../project/classes.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
@@ -101,8 +102,9 @@ export async function findErasures(
     for (const erasure of earlier.toSorted((a, b) => orderOf(a) - orderOf(b))) {
       if (partitionOf(erasure, { partitions: survey.rosters.length, tags: survey.tags }) !== log.partition)
         continue
-      if (erasure.isOverwritten) found.delete(nameOf(erasure))
-      else if (erasure.seq === undefined || found.has(nameOf(erasure))) found.set(nameOf(erasure), erasure)
+      if (erasure.isOverwritten) found.delete(erasedNameOf(erasure))
+      else if (erasure.seq === undefined || found.has(erasedNameOf(erasure)))
+        found.set(erasedNameOf(erasure), erasure)
     }
   }
   if ([...found.values()].includes(undefined)) failures.forEach((one) => printStderr(one))

@@ -1,14 +1,18 @@
 import { existsSync, statSync } from "node:fs"
 import { type Entry, Partition } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
-import type { GroupStatusSnapshot, ReplayOrigin, SurveyedPartition } from "@lockstep/operator/readers"
+import {
+  type GroupStatusSnapshot,
+  type ReplayOrigin,
+  type SurveyedPartition,
+  recordingIn,
+} from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { type Erasure, firstPositionOf } from "@lockstep/replication"
 import { type ErasedFile, erasedFilesIn, readErased, type SnapshotRecord } from "@lockstep/runtime"
 import { readArchive } from "../backup/archive.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
-import { recordingIn } from "../deployment/recording.ts"
 
 type CopyRecord = GroupDescriptor | Array<Entry>
 

@@ -1,5 +1,5 @@
 import { type Connection, listGroups, openConnection } from "@lockstep/nats"
-import { erasedActorsIn } from "@lockstep/operator/readers"
+import { erasedActorsIn, erasedNameOf } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
 import { Deployment, retryWhileUnavailable } from "../deployment/deployment.ts"
@@ -15,7 +15,6 @@ import {
 } from "../backup/archive.ts"
 import { recordBackup } from "../backup/backup.ts"
 import { Progress, withProgress } from "../backup/progress.ts"
-import { nameOf } from "../deployment/erasure-recorder.ts"
 import { warnOfForgottenGroups } from "../deployment/live-groups.ts"
 import { checkNames, selectNames } from "../deployment/replica-selection.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
@@ -171,7 +170,7 @@ async function checkNoneErased(
     for (const actor of record._tag === "Bucket" ? erasedActorsIn(record) : [])
       throw refusal(
         printable(
-          `the archive lacks actors that an earlier version of Lockstep has erased, such as ${nameOf(actor)}. --replace deletes the logs that may have their only copy.`,
+          `the archive lacks actors that an earlier version of Lockstep has erased, such as ${erasedNameOf(actor)}. --replace deletes the logs that may have their only copy.`,
         ),
         "save them with lockstep rescue, and then add --accept-erasure. Or use a backup from before the erasure (docs/operating/erased-actors.md)",
       )

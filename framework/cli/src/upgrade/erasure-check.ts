@@ -1,7 +1,11 @@
-import { downloadLatestSnapshot, replayErasures, votingPartitionsOf } from "@lockstep/operator/readers"
+import {
+  downloadLatestSnapshot,
+  replayErasures,
+  votingPartitionsOf,
+  mayErase,
+} from "@lockstep/operator/readers"
 import { errorMessageOf, formatCountOf } from "@lockstep/operator/text"
 import type { CandidateBuild } from "@lockstep/runtime"
-import { mayErase } from "../deployment/erasure-recorder.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { type GroupUpgrade, refusal } from "./plan.ts"

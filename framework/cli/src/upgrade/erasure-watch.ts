@@ -1,10 +1,15 @@
 import { appendFileSync, rmSync } from "node:fs"
 import { basename } from "node:path"
 import { describeGroup } from "@lockstep/nats"
-import { type SurveyedPartition, votingPartitionsOf } from "@lockstep/operator/readers"
+import {
+  type SurveyedPartition,
+  votingPartitionsOf,
+  erasedSince,
+  mayErase,
+  recordAll,
+} from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import { checkStoredValues } from "../doctor/stored-values.ts"
-import { erasedSince, mayErase, recordAll } from "../deployment/erasure-recorder.ts"
 import { describeErasure, findErasures, lineOf } from "../rescue/rescue.ts"
 import { RescueSources } from "../rescue/sources.ts"
 import { printStderr } from "../subcommand.ts"

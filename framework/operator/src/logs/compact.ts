@@ -74,7 +74,10 @@ export async function compactGroupOver(
   { group = "main", mode, timeoutMs = 120_000 }: Pick<CompactOptions, "group" | "mode" | "timeoutMs">,
 ): Promise<CompactionReport> {
   const descriptor = await describeGroup(connection, GroupName(group))
-  const remains = await new GroupCompaction(connection, descriptor, { mode, timeoutMs }).run()
+  const { watchingForErasures } = await import("../readers/index.ts")
+  const remains = await watchingForErasures({ connection, group, mode }, () =>
+    new GroupCompaction(connection, descriptor, { mode, timeoutMs }).run(),
+  )
   return { isComplete: remains.length === 0, remains }
 }
 

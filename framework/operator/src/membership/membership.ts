@@ -34,7 +34,7 @@ import {
   newerRoster,
 } from "./roster-commit.ts"
 import { holdUncleanElections } from "./unclean-election.ts"
-import { checkNoSplit } from "../split/split-state.ts"
+import { checkNoSplit } from "../split-state.ts"
 
 /** Options for {@link changeMembership}. */
 export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name"> {

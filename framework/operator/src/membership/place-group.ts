@@ -28,7 +28,7 @@ import { movePartition, PlacementUnfinished } from "./partition-move.ts"
 import { planVoters, type Pool } from "./pool.ts"
 import { MoveRefused } from "./rebalance.ts"
 import { holdUncleanElections } from "./unclean-election.ts"
-import { SplitPending, unsettledSplitOf } from "../split/split-state.ts"
+import { SplitPending, unsettledSplitOf } from "../split-state.ts"
 
 /** Options for {@link placeGroup}. */
 export interface PlaceGroupOptions extends Omit<ConnectionOptions, "name">, Pool {
@@ -137,6 +137,17 @@ export function describeMove({ partition, voters, joining, leaving }: PlannedMov
 
 /** Checks the replicas, and then runs the moves. After a failure, begins no further move. */
 export async function carryOutPlacement(
+  connection: Connection,
+  plan: PlacementPlan,
+  options: Pick<PlaceGroupOptions, "deadlineMs" | "onProgress">,
+): Promise<void> {
+  const { watchingForErasures } = await import("../readers/index.ts")
+  await watchingForErasures({ connection, group: plan.group.group, mode: plan.pool.mode }, () =>
+    runMoves(connection, plan, options),
+  )
+}
+
+async function runMoves(
   connection: Connection,
   plan: PlacementPlan,
   { deadlineMs = DEADLINE_MS, onProgress }: Pick<PlaceGroupOptions, "deadlineMs" | "onProgress">,

@@ -10,7 +10,7 @@ import {
 import type { Link, OutboxChange } from "@lockstep/replication"
 import { enableWorkflows, checkSupport } from "./enable-workflows.ts"
 import { changeOutbox, MessagingRefused, noMessagingError, readGroupProfile, readOutboxes } from "./outbox.ts"
-import { checkNoSplit, findUnsettledSplit } from "../split/split-state.ts"
+import { checkNoSplit, findUnsettledSplit } from "../split-state.ts"
 
 /** Options for {@link linkGroups}. */
 export interface LinkGroupsOptions extends Omit<ConnectionOptions, "name"> {

@@ -87,7 +87,7 @@ export {
   type TableCell,
 } from "./status/tables.ts"
 export type { RunChange } from "../run-change.ts"
-export { unsettledSplitOf } from "../split/split-state.ts"
+export { unsettledSplitOf } from "../split-state.ts"
 export { salvageNoticesOf } from "./status/salvages.ts"
 export {
   downloadLatestSnapshot,
@@ -97,3 +97,13 @@ export {
   type SurveyedPartition,
   votingPartitionsOf,
 } from "./erased-actors.ts"
+export {
+  erasedNameOf,
+  erasedNamesIn,
+  erasedSince,
+  mayErase,
+  recordAll,
+  watchForErasures,
+  watchingForErasures,
+} from "./erasure-recorder.ts"
+export { record, recordingIn } from "./recording.ts"

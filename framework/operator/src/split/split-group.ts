@@ -15,6 +15,7 @@ import {
 } from "@lockstep/nats"
 import {
   encodeCheckpointRequest,
+  stateMachine,
   firstPositionOf,
   type PartitionAddress,
   type SplitAction,
@@ -108,9 +109,23 @@ const STAGE_TEXTS: Readonly<Record<SplitStage, string>> = {
 export async function carryOutSplit(
   connection: Connection,
   plan: SplitPlan,
-  { deadlineMs = DEADLINE_MS, onProgress }: Pick<SplitGroupOptions, "deadlineMs" | "onProgress">,
+  options: Pick<SplitGroupOptions, "deadlineMs" | "onProgress">,
 ): Promise<void> {
   if (plan.from === plan.to && !plan.isUnsettled) return
+  if (plan.votes === undefined) return await runSteps(connection, plan, options)
+  // A group that can split stores whole checkpoints, so its quorum is all that their download needs.
+  const mode = stateMachine({ faults: plan.votes - 1, faultModel: "byzantine" })
+  const { watchingForErasures } = await import("../readers/index.ts")
+  await watchingForErasures({ connection, group: plan.group.group, mode }, () =>
+    runSteps(connection, plan, options),
+  )
+}
+
+async function runSteps(
+  connection: Connection,
+  plan: SplitPlan,
+  { deadlineMs = DEADLINE_MS, onProgress }: Pick<SplitGroupOptions, "deadlineMs" | "onProgress">,
+): Promise<void> {
   const group = await describeGroup(connection, plan.group.group) // tags may have been turned on since
   const wanted = { partitions: plan.to, tags: group.tags === true }
   const preparationMs = plan.actors * PREPARATION_MS_PER_ACTOR

@@ -8,7 +8,7 @@ import {
   type ReplicaReport,
   STATUS,
 } from "@lockstep/runtime"
-import { agreedSplitsIn, quorumIn } from "./split-state.ts"
+import { agreedSplitsIn, quorumIn } from "../split-state.ts"
 
 /**
  * A group cannot get the wanted number of partitions now.
@@ -70,6 +70,8 @@ export interface SplitPlan {
   /** The estimated wait of a call to a moved actor. 0 if no new attempt is needed. */
   readonly pauseMs: number
   readonly actors: number
+  /** The number of equal votes that decide. Undefined unless the group is a state machine. */
+  readonly votes: number | undefined
 }
 
 type Reports = ReadonlyMap<string, ReplicaReport>
@@ -107,7 +109,9 @@ export async function planSplit(
   )?.unsettled
   const isUnsettled = from > group.partitions || unsettled !== undefined
   const actors = Math.max(0, ...[...reports.values()].map((one) => sumOver(one, (own) => own.actors)))
-  const plan = { group, from, to, isUnsettled, actors, pauseMs: 0 }
+  const isVoted = [...reports.values()].some(({ mode }) => mode.decides === "votes")
+  const votes = isVoted ? quorumIn(reports.values()) : undefined
+  const plan = { group, from, to, isUnsettled, actors, votes, pauseMs: 0 }
   checkCount(group, from, to)
   if (to === from || to === unsettled?.to) return plan // an attempt that has begun needs only a quorum
   const refuse = (found: ConstructorParameters<typeof SplitRefused>[1]): never => {

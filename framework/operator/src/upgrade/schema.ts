@@ -27,11 +27,12 @@ import {
   PEER_REPORT_TIMEOUT_MS,
   quorumSizesOf,
   removalRefusalOf,
+  strictestModeOf,
   subscribeToPeerReports,
   takeClassCensus,
   until,
 } from "@lockstep/runtime"
-import { checkNoSplit } from "../split/split-state.ts"
+import { checkNoSplit } from "../split-state.ts"
 
 /** Options for {@link upgradeSchema}. */
 export interface UpgradeOptions extends Omit<ConnectionOptions, "name"> {
@@ -185,7 +186,11 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
     const leaving = partitions.find((each) => each.omittedFrom(versions).length > 0)
     const voters = [...new Set(partitions.flatMap((each) => each.voters))]
     await leaving?.checkRemoval(versions, { voters, quorum, accept: options.accept ?? [] })
-    return await Promise.all(partitions.map((each) => each.upgrade(versions)))
+    const mode = strictestModeOf(options.actors, descriptor)
+    const { watchingForErasures } = await import("../readers/index.ts")
+    return await watchingForErasures({ connection, group, mode }, () =>
+      Promise.all(partitions.map((each) => each.upgrade(versions))),
+    )
   } finally {
     await connection.close()
   }

@@ -6,7 +6,7 @@ import type { LogState } from "./survey-logs.ts"
 import type { GroupStatusSnapshot, ReplicaReportWithClockSkew } from "./survey.ts"
 import { describeReplicasWithoutTags, placementProblemsOf } from "./placement.ts"
 import { mergeAcrossPartitions } from "../../text/figures.ts"
-import { unsettledSplitOf } from "../../split/split-state.ts"
+import { unsettledSplitOf } from "../../split-state.ts"
 
 /** The unhealthy states of a group, from most to least severe. */
 const SEVERITIES = ["diverged", "down", "degraded"] as const

@@ -3,19 +3,19 @@ import { tmpdir } from "node:os"
 import { basename, join } from "node:path"
 import { GroupName } from "@lockstep/core"
 import { type Connection, describeGroup } from "@lockstep/nats"
+import type { Erasure, ReplicationMode } from "@lockstep/replication"
+import { partitionReportIn } from "@lockstep/runtime"
+import { errorMessageOf, Failure } from "../text/failure.ts"
+import { formatCountOf } from "../text/figures.ts"
 import {
-  collectGroupStatus,
   downloadLatestSnapshot,
   erasedActorsIn,
-  type GroupStatusSnapshot,
   type ReplayOrigin,
   type SurveyedPartition,
   votingPartitionsOf,
-} from "@lockstep/operator/readers"
-import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
-import type { Erasure, ReplicationMode } from "@lockstep/replication"
-import { partitionReportIn } from "@lockstep/runtime"
+} from "./erased-actors.ts"
 import { record, recordingIn } from "./recording.ts"
+import { collectGroupStatus, type GroupStatusSnapshot } from "./status/survey.ts"
 
 interface RunningGroup {
   readonly connection: Connection
@@ -118,10 +118,11 @@ export async function erasedNamesIn(
 ): Promise<ReadonlySet<string>> {
   const names = new Set<string>()
   for (const snapshot of snapshots)
-    for await (const one of snapshot ?? []) for (const actor of erasedActorsIn(one)) names.add(nameOf(actor))
+    for await (const one of snapshot ?? [])
+      for (const actor of erasedActorsIn(one)) names.add(erasedNameOf(actor))
   return names
 }
 
-export function nameOf({ type, key }: Pick<Erasure, "type" | "key">): string {
+export function erasedNameOf({ type, key }: Pick<Erasure, "type" | "key">): string {
   return `${type} ${JSON.stringify(key)}`
 }

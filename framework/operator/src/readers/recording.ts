@@ -2,9 +2,9 @@ import { appendFileSync, createReadStream, existsSync, writeFileSync } from "nod
 import { join } from "node:path"
 import { type Entry, Malformed } from "@lockstep/core"
 import { openLogTail } from "@lockstep/nats"
-import { downloadLatestSnapshot, type ReplayOrigin, type SurveyedPartition } from "@lockstep/operator/readers"
 import { decodeCheckpointHeader } from "@lockstep/replication"
 import { decodeFrames, encodeFrame, type SnapshotRecord } from "@lockstep/runtime"
+import { downloadLatestSnapshot, type ReplayOrigin, type SurveyedPartition } from "./erased-actors.ts"
 
 /** Copies a partition's latest checkpoint to a folder, and then each later entry, out of the reach of truncation. */
 export async function record(partition: SurveyedPartition, folder: string): Promise<Disposable> {
