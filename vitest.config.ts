@@ -57,11 +57,11 @@ const {
 /** A project is a way to run a file. It does not depend on the file's suite. */
 function projectOf(file: string): "pure" | "alone" | "unbundled" | "real" | "long" | "heavy" {
   if (file === "test/e2e/shop-split.long.test.ts") return "heavy"
-  if (isLong(file)) return "long"
+  const text = readFileSync(join(import.meta.dirname, file), "utf8")
+  if (isLong(file)) return replacesModules(text) ? "unbundled" : "long"
   if (/^framework\/actor\/test\/(actors-twice|guard|temporal)\.test/.test(file)) return "alone"
   // The tests of these packages start neither servers nor processes.
   if (/^framework\/(core|actor|replication|testing)\//.test(file)) return "pure"
-  const text = readFileSync(join(import.meta.dirname, file), "utf8")
   if (replacesModules(text)) return "unbundled"
   return needsOwnProcess(text) ? "alone" : "real"
 }

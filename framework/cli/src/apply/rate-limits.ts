@@ -14,7 +14,7 @@ import {
   readRateLimitsFromStreamMetadata,
   writeRateLimitsToStreamMetadata,
 } from "@lockstep/nats"
-import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { type GroupStatusSnapshot, watchingForErasures } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import {
   type PartitionReport,
@@ -40,7 +40,11 @@ export async function planRateLimits(
   if (isCurrent) return []
   const text =
     limits.length === 0 ? "remove the rate limits" : `set the rate limits: ${describeRateLimits(limits)}`
-  return [{ text, isLast: true, run: () => changeRateLimits(deployment, limits) }]
+  const { connection, manifest, classes } = deployment
+  const group = { connection, group: manifest.group, mode: classes.mode }
+  const run = (): Promise<void> =>
+    watchingForErasures(group, () => changeRateLimits(deployment, limits), "pending")
+  return [{ text, isLast: true, run }]
 }
 
 function checkCanEnforce({ manifest, names }: Deployment, survey: GroupStatusSnapshot): void {

@@ -5,6 +5,7 @@ import { GroupName } from "@lockstep/core"
 import { type Connection, describeGroup } from "@lockstep/nats"
 import type { Erasure, ReplicationMode } from "@lockstep/replication"
 import { partitionReportIn } from "@lockstep/runtime"
+import { certifyCheckpoint } from "../backup/certified-checkpoint.ts"
 import { errorMessageOf, Failure } from "../text/failure.ts"
 import { formatCountOf } from "../text/figures.ts"
 import {
@@ -23,17 +24,22 @@ interface RunningGroup {
   readonly mode: ReplicationMode
 }
 
+/** A checkpoint is `"pending"` if the work that causes it does not wait for it. */
+type CheckpointStage = "taken" | "pending"
+
+const CHECKPOINT_TIMEOUT_MS = 120_000
+
 /** Runs work that makes a group take a checkpoint. See {@link watchForErasures}. */
 export async function watchingForErasures<Result>(
   group: RunningGroup,
   work: () => Promise<Result>,
+  stage: CheckpointStage = "taken",
 ): Promise<Result> {
   const endWatch = await watchForErasures(group)
-  try {
-    return await work()
-  } finally {
-    await endWatch?.()
-  }
+  const [outcome] = await Promise.allSettled([work()])
+  await endWatch?.(outcome.status === "fulfilled" ? stage : "taken")
+  if (outcome.status === "rejected") throw outcome.reason
+  return outcome.value
 }
 
 /**
@@ -44,24 +50,31 @@ export async function watchingForErasures<Result>(
 export async function watchForErasures(
   { connection, group, mode }: RunningGroup,
   survey = (): Promise<GroupStatusSnapshot> => collectGroupStatus(connection, { group }),
-): Promise<(() => Promise<void>) | undefined> {
+): Promise<((stage?: CheckpointStage) => Promise<void>) | undefined> {
   if (mode.traits.decides !== "votes") return undefined
   if (((await describeGroup(connection, GroupName(group))).semantics ?? 0) >= 5) return undefined
   const before = await survey()
   if (!mayErase(mode, before)) return undefined
+  const partitions = votingPartitionsOf({ connection, mode, survey: before })
   const recording = await recordAll(
-    votingPartitionsOf({ connection, mode, survey: before }),
+    partitions,
     "check lockstep status and the free space in TMPDIR, then run the same command again",
   )
   const failure = (what: string): Failure =>
     new Failure(
       "unfinished",
-      `a checkpoint of the old version of Lockstep ${what} of group ${group}. ${recording.folder} has the commands before it.`,
+      `a checkpoint of the old version of Lockstep ${what} of group ${group}. ${recording.folder} has the commands before it. The operation may have taken effect.`,
       `run lockstep rescue --from ${recording.folder} > ${basename(recording.folder)}.jsonl now, and import that file after the upgrade (docs/operating/erased-actors.md). Then run the same command again`,
     )
-  return async () => {
+  // A log without a durable checkpoint is whole, and its replicas may have no disks.
+  const truncatable = partitions.filter(({ log }) =>
+    before.replicas.some((one) => (partitionReportIn(one, log.partition)?.durable ?? 0) > 0),
+  )
+  return async (stage) => {
     using _ = recording
-    const erased = await survey()
+    const pending = stage === "pending" ? truncatable : []
+    const erased = await Promise.all(pending.map((one) => certifyCheckpoint(one, CHECKPOINT_TIMEOUT_MS)))
+      .then(survey)
       .then((now) => erasedSince(recording.folder, votingPartitionsOf({ connection, mode, survey: now })))
       .catch((cause: unknown) => Promise.reject(failure(`(${errorMessageOf(cause)}) may have erased actors`)))
     if (erased.size > 0) throw failure(`has erased ${formatCountOf(erased.size, "actor")}`)
@@ -86,14 +99,15 @@ export async function recordAll(
   partitions: ReadonlyArray<SurveyedPartition>,
   remedy: string,
 ): Promise<Disposable & { readonly folder: string }> {
-  const folder = mkdtempSync(join(tmpdir(), "lockstep-recording-"))
+  let folder: string | undefined
   const recordings: Array<Disposable> = []
   const stop = (): void => recordings.forEach((one) => one[Symbol.dispose]())
   try {
+    folder = mkdtempSync(join(tmpdir(), "lockstep-recording-"))
     for (const partition of partitions) recordings.push(await record(partition, folder))
   } catch (cause) {
     stop()
-    rmSync(folder, { recursive: true })
+    if (folder !== undefined) rmSync(folder, { recursive: true })
     throw new Failure(
       "refused",
       `could not copy the checkpoints to ${tmpdir()}, in case the old version erases an actor: ${errorMessageOf(cause)}. Nothing was changed.`,

@@ -136,7 +136,8 @@ export class SchemaConflict extends Error {
  * Needs operator permissions, which replicas and callers do not have: publish on `cmd.<group>.*.operator`,
  * `$JS.API.STREAM.NAMES`, and `$JS.API.STREAM.INFO.*` and `$JS.API.STREAM.MSG.GET.*` of the group's streams;
  * subscribe to `peer.<group>.>` and `_INBOX.>`. To remove a class, also publish on `status.<group>`, and subscribe
- * to `status.<group>.*`.
+ * to `status.<group>.*`. While replicas of 0.2.0 run, it records the group, and fails if they erase an actor
+ * (docs/operating/erased-actors.md).
  *
  * Other modes are upgraded by restarting the replicas. For their classes, this changes nothing and rejects
  * with a TypeError that explains the steps.
@@ -181,16 +182,16 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
         return new PartitionUpgrade(connection, log, { voters, needed, deadlineMs })
       }),
     )
-    // Check every partition first, so none stops executing unless all can be upgraded.
-    await Promise.all(partitions.map((each) => each.prepare(versions)))
-    const leaving = partitions.find((each) => each.omittedFrom(versions).length > 0)
-    const voters = [...new Set(partitions.flatMap((each) => each.voters))]
-    await leaving?.checkRemoval(versions, { voters, quorum, accept: options.accept ?? [] })
     const mode = strictestModeOf(options.actors, descriptor)
     const { watchingForErasures } = await import("../readers/index.ts")
-    return await watchingForErasures({ connection, group, mode }, () =>
-      Promise.all(partitions.map((each) => each.upgrade(versions))),
-    )
+    return await watchingForErasures({ connection, group, mode }, async () => {
+      // Check every partition first, so none stops executing unless all can be upgraded.
+      await Promise.all(partitions.map((each) => each.prepare(versions)))
+      const leaving = partitions.find((each) => each.omittedFrom(versions).length > 0)
+      const voters = [...new Set(partitions.flatMap((each) => each.voters))]
+      await leaving?.checkRemoval(versions, { voters, quorum, accept: options.accept ?? [] })
+      return await Promise.all(partitions.map((each) => each.upgrade(versions)))
+    })
   } finally {
     await connection.close()
   }
