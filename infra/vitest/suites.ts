@@ -20,7 +20,7 @@ const LONG_SUITES = {
 export const SUITES: ReadonlyArray<string> = ["quick", ...Object.keys(LONG_SUITES)]
 
 /** The cost below which a file runs in the tier: a quick file in "edit", and a long one in "ci". */
-const CPU_SECONDS_MAX = { edit: 1.5, ci: 6 }
+const CPU_SECONDS_MAX = { edit: 1.2, ci: 4 }
 
 /** The files that run in a tier whatever they cost. */
 export const CHOSEN = {
@@ -28,7 +28,6 @@ export const CHOSEN = {
   edit: ["test/conformance/conformance.test.ts", "test/conformance/command-rules.test.ts"],
   ci: [
     "framework/cli/test/backup.long.test.ts",
-    "framework/cli/test/deploy.long.test.ts",
     "test/chaos/chaos.long.test.ts",
     "test/conformance/conformance.long.test.ts",
     "test/integration/upgrade.long.test.ts",

@@ -31,9 +31,12 @@ export function userEnvironment(): NodeJS.ProcessEnv {
   return { ...process.env, NATS_SERVER: findServerBinary() }
 }
 
+/** Only catches hangs. An installation takes 15 s alone, but minutes while other files run whole clusters. */
+const TIMEOUT_MS = 600_000
+
 /** Runs a program and returns its stdout. Throws if the program fails. */
 export function run(cwd: string, program: string, ...args: ReadonlyArray<string>): string {
-  return execFileSync(program, args, { cwd, env: userEnvironment(), encoding: "utf8", timeout: 240_000 })
+  return execFileSync(program, args, { cwd, env: userEnvironment(), encoding: "utf8", timeout: TIMEOUT_MS })
 }
 
 /**
@@ -50,7 +53,7 @@ export function useInstallation(packages: ReadonlyArray<string>): string {
     // `npm run` passes on strict-allow-scripts, and the OpenTelemetry SDK's protobufjs has an install script
     run(folder, "npm", "pkg", "set", "--json", "allowScripts.protobufjs=false")
     run(folder, "npm", "install", "--prefer-offline", "--no-audit", ...tarballs, ...packages.map(pinned))
-  }, 480_000)
+  }, TIMEOUT_MS + 180_000)
   afterAll(() => rmSync(folder, { recursive: true, force: true }), 60_000)
   return folder
 }
