@@ -56,7 +56,7 @@ const {
 
 /** A project is a way to run a file. It does not depend on the file's suite. */
 function projectOf(file: string): "pure" | "alone" | "unbundled" | "real" | "long" | "heavy" {
-  if (file === "test/e2e/shop-split.long.test.ts") return "heavy"
+  if (/^test\/(e2e\/shop-split|chaos\/primary-backup\/primary-backup)\.long/.test(file)) return "heavy"
   const text = readFileSync(join(import.meta.dirname, file), "utf8")
   if (isLong(file)) return replacesModules(text) ? "unbundled" : "long"
   if (/^framework\/actor\/test\/(actors-twice|guard|temporal)\.test/.test(file)) return "alone"
@@ -123,8 +123,14 @@ export default defineConfig({
       { ...source, test: { name: "unbundled", include: unbundled, ...waiting } },
       bundled({ name: "real", include: real, isolate: false, ...waiting }),
       bundled({ name: "long", include: long, ...waiting, testTimeout: 300_000 }),
-      // This file keeps two cores busy by itself, so it runs after all others.
-      bundled({ name: "heavy", include: heavy, ...waiting, sequence: { groupOrder: 3 } }),
+      // Each of these files keeps two cores busy by itself, so it runs after all others of its suite.
+      bundled({
+        name: "heavy",
+        include: heavy,
+        ...waiting,
+        testTimeout: 300_000,
+        sequence: { groupOrder: 3 },
+      }),
       // These tests need root. Only `npm run test:hosts` runs them.
       {
         ...source,

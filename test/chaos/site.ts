@@ -378,6 +378,6 @@ export async function statusOf(replica: ReplicaProcess): Promise<PartitionStatus
 
 const MODULE = new URL("actors.ts", import.meta.url).pathname
 /** The environment that lets a replica process load TypeScript sources with decorators. */
-export const SOURCES = {
+const SOURCES = {
   NODE_OPTIONS: `--conditions=@lockstep/source --import ${new URL("../../infra/scripts/ts-hooks.mjs", import.meta.url).href}`,
 }

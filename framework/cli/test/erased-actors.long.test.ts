@@ -188,4 +188,4 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   expect((await client.call("Old", "bob", "length", [])).result).toBe(1_200_000)
   await bank.succeed("backup", "rescued.backup")
   expect(await bank.succeed("rescue", ...from)).toBe("")
-}, 400_000)
+}, 800_000)

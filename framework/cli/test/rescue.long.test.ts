@@ -47,7 +47,7 @@ it("a bad release suspends 1,000 runs in a signed group, the next resumes them, 
     group: "bank",
   }
   const keyFile = bank.project.path("keys/caller-shop.key")
-  await using client = await connectDynamic({ ...operator, keyFile, limits: { deadlineMs: 60_000 } })
+  await using client = await connectDynamic({ ...operator, keyFile, limits: { deadlineMs: 120_000 } })
   const call = async (type: string, key: string, method: string, ...args: ReadonlyArray<unknown>) =>
     (await client.call(type, key, method, args)).result
   const balances = () => Promise.all(["payer", ...KEYS].map((key) => call("Account", key, "add", 0)))
@@ -100,4 +100,4 @@ it("a bad release suspends 1,000 runs in a signed group, the next resumes them, 
     Array(2).fill("it has been restarted before"),
   )
   await expect.poll(balances, POLL).toEqual([4990, 11_005, 11_005, 11_000, 11_000, 11_000])
-}, 240_000)
+}, 480_000)

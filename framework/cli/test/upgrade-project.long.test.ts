@@ -150,7 +150,8 @@ describe("a project with a group of each mode, under load", { timeout: 480_000 }
       "surge does not respond: if an interrupted upgrade left this temporary voter",
     )
     deployed.beforeRestart = async () => {}
-    expect(await deployed.upgrade("not a module", ...rollback).ended).toMatchObject({ code: 0 })
+    const { code, stderr } = await deployed.upgrade("not a module", ...rollback).ended
+    expect(code, `lockstep upgrade\n${stderr}`).toBe(0)
     expect([await releases(), await voters()]).toEqual([new Set([first]), ["r0,r1,r2", "r0,r1,r2"]])
     await expectCallsToSucceed()
   })

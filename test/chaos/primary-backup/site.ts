@@ -5,8 +5,9 @@ import { type PartitionStatus, ReplicaProcess } from "@lockstep/replica-service/
 import { startCluster, startServer } from "@lockstep/nats"
 import { type Client, connect, createGroup } from "lockstep"
 import type { Random } from "@lockstep/testing"
+import { ON_PACKAGE } from "../../groups/processes.ts"
 import { OPEN, TcpProxy } from "../proxy.ts"
-import { SOURCES, statusOf } from "../site.ts"
+import { statusOf } from "../site.ts"
 import { Fatal, within } from "../waiting.ts"
 import type { Replication } from "./actors.ts"
 
@@ -26,8 +27,7 @@ export interface Primary {
 }
 
 export const NAMES = ["r0", "r1", "r2"] as const
-/** The time limit for the group to recover. */
-/** Includes the start of a process, which compiles the sources. That can take half a minute on a busy machine. */
+/** The time limit for the group to recover. Includes the start of a process. */
 const RECOVERY = { timeMsMax: 60_000, everyMs: 25 }
 /** Frequent enough that replicas which were down also have to fetch checkpoints. */
 const CHECKPOINT_EVERY_BATCHES = 200
@@ -87,7 +87,7 @@ export class Site implements AsyncDisposable {
             truncateMarginEntries: TRUNCATE_MARGIN_ENTRIES,
             accept: SINGLE_COPY,
           },
-          { ...SOURCES, NODE_ENV: "production", CHAOS_REPLICATION: replication },
+          { NODE_OPTIONS: ON_PACKAGE, NODE_ENV: "production", CHAOS_REPLICATION: replication },
         ),
       ),
     )
