@@ -1,26 +1,21 @@
-import { mkdtempSync, readdirSync, rmSync } from "node:fs"
-import { tmpdir } from "node:os"
+import { readdirSync } from "node:fs"
 import { join } from "node:path"
-import { openConnection, updateStream } from "@lockstep/nats"
+import { openConnection } from "@lockstep/nats"
 import { Command, erasureCoded, Replicated, stateMachine } from "lockstep"
 import { describe, expect, it, onTestFinished, vi } from "vitest"
 import { HostGroup } from "../../../test/groups/hosts.ts"
 import { changeMembership, compactGroup, placeGroup, splitGroup, upgradeSchema } from "../src/index.ts"
+import { findTruncationObstacle } from "../src/logs/guarded-truncation.ts"
+import { watchingForErasures } from "../src/readers/index.ts"
 import { survey } from "../src/readers/status/survey.ts"
+import { Failure } from "../src/text/failure.ts"
+import { pretendOldLog } from "./old-survey.ts"
 
-// The replicas report like those of 0.2.0, whose checkpoints can erase an actor.
-vi.mock(import("../src/readers/status/survey.ts"), async (load) => {
-  const real = await load()
-  const collectGroupStatus: typeof real.collectGroupStatus = async (...args) => {
-    const found = await real.collectGroupStatus(...args)
-    for (const replica of found.replicas) {
-      Object.assign(replica, { salvages: undefined })
-      for (const partition of replica.partitions) Object.assign(partition, { semantics: 4 })
-    }
-    return found
-  }
-  return { ...real, collectGroupStatus }
-})
+vi.mock(import("../src/readers/status/survey.ts"), async (load) =>
+  (await import("./old-survey.ts")).asOldSurvey(await load()),
+)
+
+vi.mock(import("../src/logs/guarded-truncation.ts"), { spy: true })
 
 const whole = stateMachine({ faults: 1, faultModel: "byzantine" })
 const coded = stateMachine({
@@ -67,18 +62,10 @@ describe("on replicas of 0.2.0", () => {
     await client.actor(Counter, "ada").add()
     await group.startAll(["r3"])
     await using connection = await openConnection({ servers, name: "test" })
-    await updateStream(connection, "LOG_main_0", (config) => ({
-      ...config,
-      metadata: { ...config.metadata, "lockstep.semantics": "4" },
-    }))
+    const folder = await pretendOldLog(connection, "LOG_main_0")
     const durable = () => group.host("r0").status[0]?.durable ?? NaN
     const lastSeq = async () => (await survey({ servers, group: "main" })).logs[0]?.lastSeq ?? NaN
     const before = await lastSeq()
-    const folder = mkdtempSync(join(tmpdir(), "lockstep-test-"))
-    onTestFinished(() => {
-      vi.unstubAllEnvs()
-      rmSync(folder, { recursive: true })
-    })
 
     vi.stubEnv("TMPDIR", join(folder, "missing"))
     await expect(run(servers)).rejects.toThrow(/could not copy the checkpoints.*Nothing was changed/)
@@ -88,5 +75,39 @@ describe("on replicas of 0.2.0", () => {
     await run(servers)
     expect(readdirSync(folder)).toEqual([])
     await expect.poll(durable).toBeGreaterThan(before)
+  })
+
+  it("a recording stays, and is named, while its checkpoint may still come", async () => {
+    const Counter = counterOf(whole)
+    await using group = await HostGroup.start([Counter])
+    await using client = await group.connect()
+    const servers = group.server.url
+    await client.actor(Counter, "ada").add()
+    await compactGroup({ servers, mode: whole })
+    await using connection = await openConnection({ servers, name: "test" })
+    const folder = await pretendOldLog(connection, "LOG_main_0")
+    vi.stubEnv("TMPDIR", folder)
+    const warn = vi.spyOn(process, "emitWarning").mockReturnValue()
+    onTestFinished(() => warn.mockRestore())
+    const watched = { connection, group: "main", mode: whole, timeoutMs: 500 }
+    const expectKept = (count: number) => {
+      const named = warn.mock.calls.map(([text]) => /--from (\S+)/.exec(String(text))?.[1] ?? "")
+      expect(named).toHaveLength(count)
+      expect(readdirSync(folder).map((name) => join(folder, name))).toEqual(named.toSorted())
+    }
+
+    const refusal = new Failure("refused", "no", "")
+    await expect(watchingForErasures(watched, () => Promise.reject(refusal))).rejects.toBe(refusal)
+    expectKept(0)
+    const timeout = new Error("timed out")
+    await expect(watchingForErasures(watched, () => Promise.reject(timeout))).rejects.toBe(timeout)
+    expectKept(1)
+    const stop = () => Promise.all(["r1", "r2"].map((name) => group.stop(name)))
+    await watchingForErasures(watched, stop, () => "pending")
+    expectKept(2)
+    vi.mocked(findTruncationObstacle).mockResolvedValueOnce(undefined) // as if the voters stopped later
+    const { remains } = await compactGroup({ servers, mode: whole, timeoutMs: 2000 })
+    expect(remains.join()).toContain("too few replicas have stored a checkpoint")
+    expectKept(3)
   })
 })

@@ -43,7 +43,11 @@ export async function planRateLimits(
   const { connection, manifest, classes } = deployment
   const group = { connection, group: manifest.group, mode: classes.mode }
   const run = (): Promise<void> =>
-    watchingForErasures(group, () => changeRateLimits(deployment, limits), "pending")
+    watchingForErasures(
+      group,
+      () => changeRateLimits(deployment, limits),
+      () => "pending",
+    )
   return [{ text, isLast: true, run }]
 }
 

@@ -11,7 +11,7 @@ import {
   type HeldCheckpoint,
   type PartitionAccess,
 } from "@lockstep/operator"
-import { requestReplicaReports, watchForErasures } from "@lockstep/operator/readers"
+import { requestReplicaReports, stageAfter, watchForErasures } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import type { ReplicationMode } from "@lockstep/replication"
 import { ask, type Offer, OFFER, SnapshotFailed, until, type SnapshotRecord } from "@lockstep/runtime"
@@ -72,10 +72,14 @@ export async function* readLiveGroup(
       "let lockstep apply finish the split, then run the same command again",
     )
   const endWatch = await watchForErasures(source)
+  let stage: ReturnType<typeof stageAfter> = "taken"
   try {
     yield* checkUndivided(snapshots(), { partitions, failure })
+  } catch (cause) {
+    stage = stageAfter(cause)
+    throw cause
   } finally {
-    await endWatch?.()
+    await endWatch?.(stage)
   }
 }
 

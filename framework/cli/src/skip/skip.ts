@@ -3,13 +3,16 @@ import {
   describeStuckCall,
   type GroupStatusSnapshot,
   SLOW_CALL_ADVICE,
+  stageAfter,
   stuckCallsOf,
+  watchForErasures,
 } from "@lockstep/operator/readers"
-import { Failure } from "@lockstep/operator/text"
+import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { formatExecution, isSameExecution } from "@lockstep/replication"
 import { waitUntilClear } from "../deployment/deployment.ts"
 import { selectNames } from "../deployment/replica-selection.ts"
-import { printEscaped } from "../terminal.ts"
+import { printStderr } from "../subcommand.ts"
+import { printable, printEscaped } from "../terminal.ts"
 import { checkSkipMode, liftQuarantine, skipCall, type SkipTarget } from "./decision.ts"
 import { type ReachedGroup, reachGroups } from "./groups.ts"
 
@@ -31,6 +34,9 @@ interface Choice {
   readonly lines: ReadonlyArray<string>
 }
 
+/** Short, because another stuck call may precede the checkpoint, and need a skip of its own. */
+const CHECKPOINT_TIMEOUT_MS = 15_000
+
 /** Runs `lockstep skip`. */
 export async function skip(options: SkipOptions): Promise<void> {
   const named = namedTargetOf(options)
@@ -47,7 +53,22 @@ export async function skip(options: SkipOptions): Promise<void> {
   }
   const machines = selected.filter(({ mode }) => mode.traits.executes === "all")
   if (machines.length === 0) for (const reached of selected) checkSkipMode(reached)
-  await carryOut(await choose(machines, named, options.partition), options)
+  const choice = await choose(machines, named, options.partition)
+  const endWatch = options.acceptRisk ? await watchSkip(choice) : undefined
+  const [skipped] = await Promise.allSettled([carryOut(choice, options)])
+  await endWatch?.(skipped.status === "fulfilled" ? "pending" : stageAfter(skipped.reason))
+  if (skipped.status === "rejected") throw skipped.reason
+}
+
+/** A skip causes a checkpoint. It must work while replicas are stuck, so it also goes on without a recording. */
+function watchSkip({ reached, target: { partition } }: Choice): ReturnType<typeof watchForErasures> {
+  return watchForErasures({ ...reached, partition, timeoutMs: CHECKPOINT_TIMEOUT_MS }).catch(
+    (cause: unknown) => {
+      const reason = errorMessageOf(cause).replace(/ Nothing was changed\.$/, "")
+      printStderr(printable(`Warning: the skip goes on without a recording: ${reason}`))
+      return undefined
+    },
+  )
 }
 
 /** Checks the flags, and returns the call that they name, if any. */

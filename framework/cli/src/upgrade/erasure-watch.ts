@@ -5,8 +5,10 @@ import {
   type SurveyedPartition,
   votingPartitionsOf,
   erasedSince,
+  keepRecording,
   mayErase,
   recordAll,
+  stageAfter,
 } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import { checkStoredValues } from "../doctor/stored-values.ts"
@@ -37,7 +39,12 @@ export async function rescuingErased(
     `Recording the logs in ${folder} until the upgrade ends, in case the old version erases an actor.`,
   )
   const [upgraded] = await Promise.allSettled([upgrade()])
-  const failure = await rescue(groups, old, folder).catch(
+  const failure = await rescue(groups, old, folder).then(
+    (erased) => {
+      if (upgraded.status === "rejected" && stageAfter(upgraded.reason) === "unknown") keepRecording(folder)
+      else rmSync(folder, { recursive: true })
+      return erased
+    },
     (cause: unknown) =>
       new Failure(
         "unfinished",
@@ -66,7 +73,6 @@ export async function warnOfErased({ deployment, before }: GroupUpgrade): Promis
   }
 }
 
-/** Deletes the folder unless it throws. */
 async function rescue(
   groups: ReadonlyArray<GroupUpgrade>,
   old: string | undefined,
@@ -92,7 +98,6 @@ async function rescue(
         count++
       }
     }
-  rmSync(folder, { recursive: true })
   if (count === 0) return undefined
   return new Failure(
     "unfinished",

@@ -75,11 +75,15 @@ export async function compactGroupOver(
 ): Promise<CompactionReport> {
   const descriptor = await describeGroup(connection, GroupName(group))
   const { watchingForErasures } = await import("../readers/index.ts")
-  const remains = await watchingForErasures({ connection, group, mode }, () =>
-    new GroupCompaction(connection, descriptor, { mode, timeoutMs }).run(),
+  const remains = await watchingForErasures(
+    { connection, group, mode },
+    () => new GroupCompaction(connection, descriptor, { mode, timeoutMs }).run(),
+    (reasons) => (reasons.some((one) => one.endsWith(NO_CHECKPOINT)) ? "unknown" : "taken"),
   )
   return { isComplete: remains.length === 0, remains }
 }
+
+const NO_CHECKPOINT = "too few replicas have stored a checkpoint"
 
 /** The time that a healthy but busy replica may take to answer. */
 const ANSWER_TIMEOUT_MS = 4000
@@ -194,7 +198,7 @@ class GroupCompaction {
       await this.#compactReplicas(log, seq)
       const { certificates } = await readCertificates(connection, log, this.#mode, seq)
       if ((certificates.durable?.seq ?? 0) < seq)
-        return void this.#remains.add(`${name} is not truncated: too few replicas have stored a checkpoint`)
+        return void this.#remains.add(`${name} is not truncated: ${NO_CHECKPOINT}`)
       const obstacle = await truncateUnlessNeeded(access, seq)
       if (obstacle !== undefined) return void this.#remains.add(`${name} is not truncated: ${obstacle}`)
     }

@@ -198,7 +198,7 @@ export async function changeMembership(options: ChangeMembershipOptions): Promis
       // Only replicas that store shards take a checkpoint for a new roster.
       if (mode.storage === "shards") {
         const { watchingForErasures } = await import("../readers/index.ts")
-        await watchingForErasures({ connection, group, mode }, change, "pending")
+        await watchingForErasures({ connection, group, mode }, change, () => "pending")
       } else await change()
     } else if (mode.moves === undefined)
       await changeSites(connection, descriptor, { wanted, mode, deadlineMs })

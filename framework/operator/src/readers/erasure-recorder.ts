@@ -22,64 +22,89 @@ interface RunningGroup {
   readonly connection: Connection
   readonly group: string
   readonly mode: ReplicationMode
+  /** The only partition that takes a checkpoint. */
+  readonly partition?: number
+  /** The time to wait for a pending checkpoint. */
+  readonly timeoutMs?: number
 }
 
-/** A checkpoint is `"pending"` if the work that causes it does not wait for it. */
-type CheckpointStage = "taken" | "pending"
-
-const CHECKPOINT_TIMEOUT_MS = 120_000
+/** A checkpoint is `"pending"` if the work that causes it does not wait for it, and `"unknown"` if that work has failed. */
+type CheckpointStage = "taken" | "pending" | "unknown"
 
 /** Runs work that makes a group take a checkpoint. See {@link watchForErasures}. */
 export async function watchingForErasures<Result>(
   group: RunningGroup,
   work: () => Promise<Result>,
-  stage: CheckpointStage = "taken",
+  stageOf: (result: Result) => CheckpointStage = () => "taken",
 ): Promise<Result> {
   const endWatch = await watchForErasures(group)
   const [outcome] = await Promise.allSettled([work()])
-  await endWatch?.(outcome.status === "fulfilled" ? stage : "taken")
+  await endWatch?.(outcome.status === "fulfilled" ? stageOf(outcome.value) : stageAfter(outcome.reason))
   if (outcome.status === "rejected") throw outcome.reason
   return outcome.value
 }
 
+/** Only a refusal shows that work has left no request for a checkpoint in the log. */
+export function stageAfter(cause: unknown): CheckpointStage {
+  return cause instanceof Failure && (cause.kind === "refused" || cause.kind === "usage")
+    ? "taken"
+    : "unknown"
+}
+
 /**
  * Records a group whose next checkpoint may erase an actor, because that checkpoint also replaces the last one from which
- * a rescue could start. Returns a function that ends the recording. It throws a `Failure`, and keeps the files, if an
- * actor has been erased.
+ * a rescue could start. Returns a function that ends the recording. It throws a `Failure` if an actor has been erased, and
+ * warns if the checkpoint may still come. In both cases, it keeps the files.
  */
 export async function watchForErasures(
-  { connection, group, mode }: RunningGroup,
+  { connection, group, mode, partition, timeoutMs = 120_000 }: RunningGroup,
   survey = (): Promise<GroupStatusSnapshot> => collectGroupStatus(connection, { group }),
 ): Promise<((stage?: CheckpointStage) => Promise<void>) | undefined> {
   if (mode.traits.decides !== "votes") return undefined
   if (((await describeGroup(connection, GroupName(group))).semantics ?? 0) >= 5) return undefined
   const before = await survey()
   if (!mayErase(mode, before)) return undefined
-  const partitions = votingPartitionsOf({ connection, mode, survey: before })
+  const partitionsIn = (found: GroupStatusSnapshot): ReadonlyArray<SurveyedPartition> =>
+    votingPartitionsOf({ connection, mode, survey: found }).filter(
+      ({ log }) => log.partition === (partition ?? log.partition),
+    )
   const recording = await recordAll(
-    partitions,
+    partitionsIn(before),
     "check lockstep status and the free space in TMPDIR, then run the same command again",
   )
+  const { folder } = recording
   const failure = (what: string): Failure =>
     new Failure(
       "unfinished",
-      `a checkpoint of the old version of Lockstep ${what} of group ${group}. ${recording.folder} has the commands before it. The operation may have taken effect.`,
-      `run lockstep rescue --from ${recording.folder} > ${basename(recording.folder)}.jsonl now, and import that file after the upgrade (docs/operating/erased-actors.md). Then run the same command again`,
+      `a checkpoint of the old version of Lockstep ${what} of group ${group}. ${folder} has the commands before it. The operation may have taken effect.`,
+      `run lockstep rescue --from ${folder} > ${basename(folder)}.jsonl now, and import that file after the upgrade (docs/operating/erased-actors.md). Then run the same command again`,
     )
   // A log without a durable checkpoint is whole, and its replicas may have no disks.
-  const truncatable = partitions.filter(({ log }) =>
+  const truncatable = partitionsIn(before).filter(({ log }) =>
     before.replicas.some((one) => (partitionReportIn(one, log.partition)?.durable ?? 0) > 0),
   )
   return async (stage) => {
     using _ = recording
     const pending = stage === "pending" ? truncatable : []
-    const erased = await Promise.all(pending.map((one) => certifyCheckpoint(one, CHECKPOINT_TIMEOUT_MS)))
-      .then(survey)
-      .then((now) => erasedSince(recording.folder, votingPartitionsOf({ connection, mode, survey: now })))
-      .catch((cause: unknown) => Promise.reject(failure(`(${errorMessageOf(cause)}) may have erased actors`)))
+    const waits = await Promise.allSettled(pending.map((one) => certifyCheckpoint(one, timeoutMs)))
+    const mayCome = stage === "unknown" || waits.some(({ status }) => status === "rejected")
+    const erased = await survey()
+      .then((now) => erasedSince(folder, partitionsIn(now)))
+      .catch((cause: unknown) => {
+        if (mayCome) return new Set() // the warning covers this, and hides no error of the work
+        throw failure(`(${errorMessageOf(cause)}) may have erased actors`)
+      })
     if (erased.size > 0) throw failure(`has erased ${formatCountOf(erased.size, "actor")}`)
-    rmSync(recording.folder, { recursive: true })
+    if (mayCome) keepRecording(folder)
+    else rmSync(folder, { recursive: true })
   }
+}
+
+export function keepRecording(folder: string): void {
+  process.emitWarning(
+    `A checkpoint of the old version of Lockstep may still come, and erase an actor. Once the group serves calls, run lockstep rescue --from ${folder} > ${basename(folder)}.jsonl, and then delete that folder (docs/operating/erased-actors.md).`,
+    "LockstepWarning",
+  )
 }
 
 /** Whether a replica of 0.2.0 or earlier may still execute a state machine. Only later versions report salvages. */

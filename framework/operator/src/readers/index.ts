@@ -101,8 +101,10 @@ export {
   erasedNameOf,
   erasedNamesIn,
   erasedSince,
+  keepRecording,
   mayErase,
   recordAll,
+  stageAfter,
   watchForErasures,
   watchingForErasures,
 } from "./erasure-recorder.ts"
