@@ -9,6 +9,7 @@ import {
   removalRefusalOf,
   takeClassCensus,
 } from "@lockstep/runtime"
+import { activeBuildIdsOf } from "../deployment/readiness.ts"
 import { loadClasses } from "../project/classes.ts"
 import { hasMessaging } from "../manifest/links.ts"
 import { printStderr } from "../subcommand.ts"
@@ -101,7 +102,8 @@ async function checkClassSet(group: GroupUpgrade, project: ReadonlyArray<ActorCl
     if (census.classes.some(({ type, actors }) => type === definition.type && actors > 0))
       checkReturningClass(definition, { history: census.shapes, stored: census.stored })
   if (leaving.length === 0 || process.env["LOCKSTEP_ACCEPT"]?.includes("removed-class-data") === true) return
-  if (census.replicas.length === 0)
+  // No replica can count if an interrupted upgrade has switched only some partitions. Their calls may wait for this run.
+  if (census.replicas.length === 0 && !activeBuildIdsOf(before).has(group.build))
     throw refusal(
       `${label}this build lacks the class ${leaving[0]} in group ${manifest.group}, but no replica has reported whether the class has data`,
       "check lockstep status. If the replicas run an earlier version of Lockstep, first upgrade with the class in its group",
