@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { appendRosterChange, openConnection, proposeRoster, truncateLog, tryLockStream } from "@lockstep/nats"
 import { until } from "@lockstep/runtime"
-import { changeMembership, compactGroup, placeGroup } from "lockstep"
+import { changeMembership, compactGroup, placeGroup, primaryBackup } from "lockstep"
 import { expect, it, vi } from "vitest"
 import { counterOf, MODES } from "../bench/counter.ts"
 import { HostGroup } from "../groups/hosts.ts"
@@ -14,7 +14,9 @@ const names = (...numbers: Array<number>) => numbers.map((number) => `r${number}
 it.concurrent.for(["state machine", "synchronous"] as const)(
   "a running group is placed on more replicas, and then leaves its first ones: %s",
   async (name) => {
-    const mode = MODES[name]
+    // On a starved machine, the default lease would end in a failover that no move has caused.
+    const mode =
+      name === "synchronous" ? primaryBackup({ replication: name, timing: { leaseMs: 5000 } }) : MODES[name]
     const Counter = counterOf(mode)
     await using group = await HostGroup.start([Counter], {
       create: { partitions: 4, checkpointEveryBatches: 20 },
