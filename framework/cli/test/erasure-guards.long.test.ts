@@ -2,7 +2,7 @@ import { readdirSync } from "node:fs"
 import { join } from "node:path"
 import { stuckCallsOf } from "@lockstep/operator/readers"
 import { connectDynamic } from "lockstep/dynamic"
-import { assert, expect, it, onTestFinished, vi } from "vitest"
+import { assert, expect, it, vi } from "vitest"
 import { pretendOldLog } from "../../operator/test/old-survey.ts"
 import { planRateLimits } from "../src/apply/rate-limits.ts"
 import { Deployment } from "../src/deployment/deployment.ts"
@@ -16,7 +16,7 @@ vi.mock(import("../../operator/src/readers/status/survey.ts"), async (load) =>
   (await import("../../operator/test/old-survey.ts")).asOldSurvey(await load()),
 )
 
-it("records replicas of 0.2.0 for new rate limits, and for a skip if it can", async () => {
+it("records replicas of 0.2.0 for new rate limits, and for a skip", async () => {
   await using bank = new Deployed(counter({ add: "while (amount === 0); return (this.value += amount)" }))
   const manifest = await bank.render({ watchdogCpuMsMax: 1000 })
   bank.supervisor.start()
@@ -41,20 +41,27 @@ it("records replicas of 0.2.0 for new rate limits, and for a skip if it can", as
   expect(readdirSync(folder)).toEqual([])
 
   await bank.supervisor.stop("replica-r2")
-  const stderr = vi.spyOn(process.stderr, "write").mockReturnValue(true)
-  onTestFinished(() => stderr.mockRestore())
-  const skipStuckCall = async (key: string) => {
+  const flags = { servers: undefined, group: undefined, partition: undefined, at: undefined, lift: false }
+  const skipCall = (skipRecording = false) =>
+    skip({ ...flags, manifest: file, acceptRisk: true, skipRecording, timeoutMs: 60_000 })
+  const getStuck = async (key: string) => {
     const outcome = client.call("Counter", key, "add", [0]).catch((error: unknown) => error)
     const stuck = async () => stuckCallsOf(await bank.survey()).flatMap(({ replicas }) => replicas)
     await expect.poll(stuck, { timeout: 120_000, interval: 200 }).toHaveLength(2)
-    stderr.mockClear()
-    const flags = { servers: undefined, group: undefined, partition: undefined, at: undefined, lift: false }
-    await skip({ ...flags, manifest: file, acceptRisk: true, timeoutMs: 60_000 })
-    expect(await outcome).toMatchObject({ code: "Stuck" })
-    return stderr.mock.calls.join("")
+    return { outcome }
   }
-  expect(await skipStuckCall("bob")).not.toContain("Warning")
-  expect(readdirSync(folder)).toEqual([])
+  const first = await getStuck("bob")
   vi.stubEnv("TMPDIR", join(folder, "missing"))
-  expect(await skipStuckCall("eve")).toMatch(/goes on without a recording: could not copy the checkpoints/)
+  await expect(skipCall()).rejects.toMatchObject({
+    kind: "refused",
+    next: expect.stringContaining("--skip-recording"),
+  })
+  await skipCall(true)
+  expect(await first.outcome).toMatchObject({ code: "Stuck" })
+
+  const second = await getStuck("eve")
+  vi.stubEnv("TMPDIR", folder)
+  await skipCall()
+  expect(await second.outcome).toMatchObject({ code: "Stuck" })
+  expect(readdirSync(folder)).toEqual([])
 }, 400_000)

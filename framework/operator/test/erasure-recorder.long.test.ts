@@ -1,4 +1,4 @@
-import { readdirSync } from "node:fs"
+import { readdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import { openConnection } from "@lockstep/nats"
 import { Command, erasureCoded, Replicated, stateMachine } from "lockstep"
@@ -6,7 +6,7 @@ import { describe, expect, it, onTestFinished, vi } from "vitest"
 import { HostGroup } from "../../../test/groups/hosts.ts"
 import { changeMembership, compactGroup, placeGroup, splitGroup, upgradeSchema } from "../src/index.ts"
 import { findTruncationObstacle } from "../src/logs/guarded-truncation.ts"
-import { watchingForErasures } from "../src/readers/index.ts"
+import { findRecordings, watchingForErasures } from "../src/readers/index.ts"
 import { survey } from "../src/readers/status/survey.ts"
 import { Failure } from "../src/text/failure.ts"
 import { pretendOldLog } from "./old-survey.ts"
@@ -108,6 +108,16 @@ describe("on replicas of 0.2.0", () => {
     vi.mocked(findTruncationObstacle).mockResolvedValueOnce(undefined) // as if the voters stopped later
     const { remains } = await compactGroup({ servers, mode: whole, timeoutMs: 2000 })
     expect(remains.join()).toContain("too few replicas have stored a checkpoint")
+    expectKept(3)
+
+    // The last recording began with one replica, so only the log showed that there is a checkpoint.
+    const [whileAllRan = "", , withOneReplica = ""] = findRecordings("main")
+    for (const recording of [whileAllRan, withOneReplica])
+      expect(readFileSync(join(recording, "main-0.checkpoint-1"), "latin1")).toContain("test/Counter")
+    await group.stop("r0")
+    await expect(watchingForErasures(watched, () => Promise.reject(timeout))).rejects.toThrow(
+      /no replica responds. Nothing was changed/,
+    )
     expectKept(3)
   })
 })

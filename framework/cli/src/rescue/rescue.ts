@@ -4,6 +4,7 @@ import { GroupName, invariant, partitionOf } from "@lockstep/core"
 import { describeGroup } from "@lockstep/nats"
 import {
   downloadLatestSnapshot,
+  findRecordings,
   replayErasures,
   type ReplayOrigin,
   type SurveyedPartition,
@@ -67,8 +68,18 @@ export async function rescueActors(options: RescueOptions): Promise<void> {
     }
   }
   printStderr(`Rebuilt ${formatCountOf(counts.rebuilt, "actor")}. The groups are unchanged.`)
-  if (counts.missing > 0)
-    throw new Failure("failed", `${formatCountOf(counts.missing, "actor")} could not be rebuilt.`, NEXT)
+  if (counts.missing === 0) return
+  const kept = [...new Set(deployments.flatMap(({ manifest }) => findRecordings(manifest.group)))]
+  const isUnread = kept.some((folder) => !options.from.some((path) => resolve(path) === folder))
+  throw new Failure(
+    "failed",
+    `${formatCountOf(counts.missing, "actor")} could not be rebuilt.`,
+    isUnread
+      ? printable(
+          `earlier commands have left recordings, so first try --from ${kept.join(" --from ")}. Otherwise ${NEXT}`,
+        )
+      : NEXT,
+  )
 }
 
 const NEXT =

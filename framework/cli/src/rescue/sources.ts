@@ -90,19 +90,23 @@ export class RescueSources {
     const firstSeq =
       this.#files.find((one) => one.range && one.logId === logId)?.range?.first ??
       surveyed.survey.logs[partition]?.firstSeq
+    const recordings = this.#folders.flatMap((folder) => recordingIn(folder, surveyed) ?? [])
     const origin =
       (await this.#backupOf(partition)) ??
-      this.#folders.map((folder) => recordingIn(folder, surveyed)).find(Boolean) ??
+      recordings[0] ??
       (firstSeq === 1 || firstSeq === firstPositionOf(partition) ? {} : undefined)
-    return origin && { ...origin, children: this.#children, entries: this.#entriesOf(logId, origin.entries) }
+    return origin && { ...origin, children: this.#children, entries: this.#entriesOf(logId, recordings) }
   }
 
-  #entriesOf(logId: string, recorded?: ReplayOrigin["entries"]): AsyncIterable<ReadonlyArray<Entry>> {
+  #entriesOf(
+    logId: string,
+    recordings: ReadonlyArray<ReplayOrigin> = [],
+  ): AsyncIterable<ReadonlyArray<Entry>> {
     const copies = this.#files.filter((one) => one.range && one.logId === logId)
     const onDamaged = this.#onDamaged
     return {
       async *[Symbol.asyncIterator]() {
-        yield* recorded ?? []
+        for (const { entries = [] } of recordings) yield* entries
         for (const file of copies)
           for await (const record of readErased<CopyRecord>(file, onDamaged))
             if (Array.isArray(record)) yield record

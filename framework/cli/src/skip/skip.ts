@@ -7,12 +7,11 @@ import {
   stuckCallsOf,
   watchForErasures,
 } from "@lockstep/operator/readers"
-import { errorMessageOf, Failure } from "@lockstep/operator/text"
+import { Failure } from "@lockstep/operator/text"
 import { formatExecution, isSameExecution } from "@lockstep/replication"
 import { waitUntilClear } from "../deployment/deployment.ts"
 import { selectNames } from "../deployment/replica-selection.ts"
-import { printStderr } from "../subcommand.ts"
-import { printable, printEscaped } from "../terminal.ts"
+import { printEscaped } from "../terminal.ts"
 import { checkSkipMode, liftQuarantine, skipCall, type SkipTarget } from "./decision.ts"
 import { type ReachedGroup, reachGroups } from "./groups.ts"
 
@@ -23,6 +22,7 @@ interface SkipOptions {
   readonly partition: number | undefined
   readonly at: string | undefined
   readonly acceptRisk: boolean
+  readonly skipRecording: boolean
   readonly lift: boolean
   readonly timeoutMs: number
 }
@@ -54,21 +54,21 @@ export async function skip(options: SkipOptions): Promise<void> {
   const machines = selected.filter(({ mode }) => mode.traits.executes === "all")
   if (machines.length === 0) for (const reached of selected) checkSkipMode(reached)
   const choice = await choose(machines, named, options.partition)
-  const endWatch = options.acceptRisk ? await watchSkip(choice) : undefined
+  const isRecorded = options.acceptRisk && !options.skipRecording
+  const endWatch = isRecorded ? await watchSkip(choice, options.timeoutMs) : undefined
   const [skipped] = await Promise.allSettled([carryOut(choice, options)])
   await endWatch?.(skipped.status === "fulfilled" ? "pending" : stageAfter(skipped.reason))
   if (skipped.status === "rejected") throw skipped.reason
 }
 
-/** A skip causes a checkpoint. It must work while replicas are stuck, so it also goes on without a recording. */
-function watchSkip({ reached, target: { partition } }: Choice): ReturnType<typeof watchForErasures> {
-  return watchForErasures({ ...reached, partition, timeoutMs: CHECKPOINT_TIMEOUT_MS }).catch(
-    (cause: unknown) => {
-      const reason = errorMessageOf(cause).replace(/ Nothing was changed\.$/, "")
-      printStderr(printable(`Warning: the skip goes on without a recording: ${reason}`))
-      return undefined
-    },
-  )
+/** A skip causes a checkpoint in its partition. */
+function watchSkip({ reached, target }: Choice, timeoutMs: number): ReturnType<typeof watchForErasures> {
+  return watchForErasures({
+    ...reached,
+    partition: target.partition,
+    timeoutMs: Math.min(timeoutMs, CHECKPOINT_TIMEOUT_MS),
+    wayOut: "pass --skip-recording, if you have a backup or accept that loss",
+  })
 }
 
 /** Checks the flags, and returns the call that they name, if any. */

@@ -32,7 +32,7 @@ export async function rescuingErased(
   if (groups.length === 0) return await upgrade()
   using recording = await recordAll(
     (await Promise.all(groups.map(partitionsOf))).flat(),
-    "check lockstep status and the free space in TMPDIR, then run the same command again. Or stop the callers, and pass --skip-recording",
+    "stop the callers, and pass --skip-recording",
   )
   const { folder } = recording
   printStderr(

@@ -112,7 +112,7 @@ export class Rollout {
         : `run it with --release ${previous}`
     return new Failure(
       "unfinished",
-      [`${why}. No more replicas will be restarted.`, ...states].join(" "),
+      [`${why.replace(/\.$/, "")}. No more replicas will be restarted.`, ...states].join(" "),
       `check the output of the replica named above. ${restarter.advice}To continue the upgrade, run lockstep upgrade again. To roll back, ${rollback}`,
     )
   }

@@ -58,21 +58,33 @@ export interface SurveyedPartition extends PartitionAccess {
 /** Downloads the latest checkpoint that a quorum has attested. Throws SnapshotFailed. */
 export async function* downloadLatestSnapshot(access: SurveyedPartition): AsyncGenerator<SnapshotRecord> {
   const { log, mode, survey } = access
-  const after = reportedPositionOf(access, "durable")
+  const reported = reportedPositionOf(access, "durable")
+  // Without a quorum's reports, only the log shows whether there is a checkpoint.
+  const after = Math.max(reported, firstSeqOf(access) - 1)
   const quorum = { votes: mode.quorum, holders: Math.max(mode.quorum, codingOf(mode)?.data ?? 1) }
   const roster = survey.rosters[log.partition] as Roster // the survey has each partition's
   const scanner = new CheckpointCertificateScanner({ from: after + 1, roster, quorum })
   // Shards can be read before enough voters hold them to count as durable.
   if (after > 0 || mode.storage === "shards") await readLog(access, after, (entries) => scanner.read(entries))
   const { durable, holders } = scanner
-  if (durable === undefined && after > 0) throw new SnapshotFailed("the log certifies no checkpoint")
+  if (durable === undefined && (reported > 0 || (after > 0 && !hasQuorumOfReports(access))))
+    throw new SnapshotFailed("the log certifies no checkpoint")
   const running = holders.filter((name) => !survey.silent.includes(name))
+  if (durable !== undefined && running.length === 0) throw new SnapshotFailed("no replica responds")
   yield* downloadSnapshot(
     access,
     durable === undefined
       ? []
       : running.map((replica) => ({ replica, seq: durable.seq, state: durable.state })),
   )
+}
+
+export function hasQuorumOfReports({ log, mode, survey }: SurveyedPartition): boolean {
+  return survey.replicas.filter((one) => partitionReportIn(one, log.partition)).length >= mode.quorum
+}
+
+export function firstSeqOf({ log, survey }: SurveyedPartition): number {
+  return survey.logs.find(({ partition }) => partition === log.partition)?.firstSeq ?? 0
 }
 
 /** Returns a position that a quorum has reached, because a liar could name one beyond the log. */

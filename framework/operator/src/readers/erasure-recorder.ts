@@ -1,6 +1,6 @@
-import { mkdtempSync, rmSync } from "node:fs"
+import { globSync, mkdtempSync, rmSync, statSync } from "node:fs"
 import { tmpdir } from "node:os"
-import { basename, join } from "node:path"
+import { basename, dirname, join } from "node:path"
 import { GroupName } from "@lockstep/core"
 import { type Connection, describeGroup } from "@lockstep/nats"
 import type { Erasure, ReplicationMode } from "@lockstep/replication"
@@ -11,6 +11,8 @@ import { formatCountOf } from "../text/figures.ts"
 import {
   downloadLatestSnapshot,
   erasedActorsIn,
+  firstSeqOf,
+  hasQuorumOfReports,
   type ReplayOrigin,
   type SurveyedPartition,
   votingPartitionsOf,
@@ -26,10 +28,14 @@ interface RunningGroup {
   readonly partition?: number
   /** The time to wait for a pending checkpoint. */
   readonly timeoutMs?: number
+  /** See {@link recordAll}. */
+  readonly wayOut?: string
 }
 
 /** A checkpoint is `"pending"` if the work that causes it does not wait for it, and `"unknown"` if that work has failed. */
 type CheckpointStage = "taken" | "pending" | "unknown"
+
+const RECORDING_PREFIX = "lockstep-recording-"
 
 /** Runs work that makes a group take a checkpoint. See {@link watchForErasures}. */
 export async function watchingForErasures<Result>(
@@ -57,31 +63,31 @@ export function stageAfter(cause: unknown): CheckpointStage {
  * warns if the checkpoint may still come. In both cases, it keeps the files.
  */
 export async function watchForErasures(
-  { connection, group, mode, partition, timeoutMs = 120_000 }: RunningGroup,
+  { connection, group, mode, partition, timeoutMs = 120_000, wayOut }: RunningGroup,
   survey = (): Promise<GroupStatusSnapshot> => collectGroupStatus(connection, { group }),
 ): Promise<((stage?: CheckpointStage) => Promise<void>) | undefined> {
   if (mode.traits.decides !== "votes") return undefined
   if (((await describeGroup(connection, GroupName(group))).semantics ?? 0) >= 5) return undefined
   const before = await survey()
-  if (!mayErase(mode, before)) return undefined
   const partitionsIn = (found: GroupStatusSnapshot): ReadonlyArray<SurveyedPartition> =>
     votingPartitionsOf({ connection, mode, survey: found }).filter(
       ({ log }) => log.partition === (partition ?? log.partition),
     )
-  const recording = await recordAll(
-    partitionsIn(before),
-    "check lockstep status and the free space in TMPDIR, then run the same command again",
-  )
+  // Silent replicas may run the old version, and take the checkpoint when they return.
+  if (!mayErase(mode, before) && partitionsIn(before).every(hasQuorumOfReports)) return undefined
+  const recording = await recordAll(partitionsIn(before), wayOut)
   const { folder } = recording
   const failure = (what: string): Failure =>
     new Failure(
       "unfinished",
-      `a checkpoint of the old version of Lockstep ${what} of group ${group}. ${folder} has the commands before it. The operation may have taken effect.`,
-      `run lockstep rescue --from ${folder} > ${basename(folder)}.jsonl now, and import that file after the upgrade (docs/operating/erased-actors.md). Then run the same command again`,
+      `a checkpoint of the old version of Lockstep ${what} of group ${group}. ${folder} has the commands before it, for lockstep rescue. The operation may have taken effect.`,
+      `run lockstep rescue --from ${folder} > ${basename(folder)}.jsonl now, and import that file after the upgrade (docs/operating/erased-actors.md). Then repeat the operation, unless it has finished`,
     )
   // A log without a durable checkpoint is whole, and its replicas may have no disks.
-  const truncatable = partitionsIn(before).filter(({ log }) =>
-    before.replicas.some((one) => (partitionReportIn(one, log.partition)?.durable ?? 0) > 0),
+  const truncatable = partitionsIn(before).filter(
+    (each) =>
+      firstSeqOf(each) > 1 ||
+      before.replicas.some((one) => (partitionReportIn(one, each.log.partition)?.durable ?? 0) > 0),
   )
   return async (stage) => {
     using _ = recording
@@ -119,16 +125,16 @@ export function mayErase(
   return traits.decides === "votes" && !hasSwitched && replicas.some(({ salvages }) => salvages === undefined)
 }
 
-/** Records partitions in a new temporary folder, which outlasts the recording. `remedy` is for the refusal. */
+/** Records partitions in a new temporary folder, which outlasts the recording. `wayOut` ends the advice of its refusal. */
 export async function recordAll(
   partitions: ReadonlyArray<SurveyedPartition>,
-  remedy: string,
+  wayOut?: string,
 ): Promise<Disposable & { readonly folder: string }> {
   let folder: string | undefined
   const recordings: Array<Disposable> = []
   const stop = (): void => recordings.forEach((one) => one[Symbol.dispose]())
   try {
-    folder = mkdtempSync(join(tmpdir(), "lockstep-recording-"))
+    folder = mkdtempSync(join(tmpdir(), RECORDING_PREFIX))
     for (const partition of partitions) recordings.push(await record(partition, folder))
   } catch (cause) {
     stop()
@@ -136,10 +142,18 @@ export async function recordAll(
     throw new Failure(
       "refused",
       `could not copy the checkpoints to ${tmpdir()}, in case the old version erases an actor: ${errorMessageOf(cause)}. Nothing was changed.`,
-      remedy,
+      `check lockstep status and the free space in TMPDIR, then run the same command again${wayOut === undefined ? "" : `. Or ${wayOut}`}`,
     )
   }
   return { folder, [Symbol.dispose]: stop }
+}
+
+/** Returns the folders in which earlier commands have left recordings of a group, oldest first. */
+export function findRecordings(group: string): ReadonlyArray<string> {
+  const files = globSync(`${RECORDING_PREFIX}*/${group}-*.checkpoint-1`, { cwd: tmpdir() })
+    .map((file) => join(tmpdir(), file))
+    .toSorted((a, b) => statSync(a).mtimeMs - statSync(b).mtimeMs)
+  return [...new Set(files.map((file) => dirname(file)))]
 }
 
 /** Names the actors that are erased now, but were not when the recording in `folder` began. */

@@ -101,6 +101,7 @@ export {
   erasedNameOf,
   erasedNamesIn,
   erasedSince,
+  findRecordings,
   keepRecording,
   mayErase,
   recordAll,
