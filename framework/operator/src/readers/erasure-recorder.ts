@@ -108,7 +108,7 @@ export async function watchForErasures(
 
 export function keepRecording(folder: string): void {
   process.emitWarning(
-    `A checkpoint of the old version of Lockstep may still come, and erase an actor. Once the group serves calls, run lockstep rescue --from ${folder} > ${basename(folder)}.jsonl, and then delete that folder (docs/operating/erased-actors.md).`,
+    `A checkpoint of the old version of Lockstep may still come, and erase an actor. Once the group serves calls, run lockstep rescue --from ${folder} > ${basename(folder)}.jsonl, and delete that folder if it succeeds (docs/operating/erased-actors.md).`,
     "LockstepWarning",
   )
 }
