@@ -1,7 +1,14 @@
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { Command, Replicated } from "@lockstep/actor"
 import { GroupName, Partition } from "@lockstep/core"
-import { describeGroup, openConnection, readLogSize, startServer, updateStream } from "@lockstep/nats"
+import {
+  describeGroup,
+  openConnection,
+  readAttestations,
+  readLogSize,
+  startServer,
+  updateStream,
+} from "@lockstep/nats"
 import { compactGroup, createGroup, splitGroup, truncateLogs } from "@lockstep/operator"
 import { collectGroupStatus, votingPartitionsOf } from "@lockstep/operator/readers"
 import { stateMachine } from "@lockstep/replication"
@@ -46,11 +53,20 @@ it("keeps the log of erased actors until replicas have copied it, and rebuilds t
   const hosting = (replica: string) => ({ determinism: "guarded", build: isMixed ? replica : "r0" }) as const
   await using group = await HostGroup.start([Account], { server, create, hosting })
   await using client = await group.connect()
-  for (const key of ["bob", "cy"]) await client.actor(Account, key).close(key.length)
+  await client.actor(Account, "bob").close(3)
+  const beforeLastCall = Math.max(...group.hosts.map(({ status }) => status[0]?.applied ?? 0))
+  await client.actor(Account, "cy").close(2)
   const files = () => group.names.flatMap((one) => erasedFilesIn(group.dataDir(one), "main"))
-  // A replica that lags would erase an actor after its restart, and save it.
   const counts = () => files().map(({ path }) => readFileSync(path, "utf8").trim().split("\n").length)
   await expect.poll(counts, SOON).toEqual([2, 2, 2])
+  // A replica that has not stored the last checkpoint would erase an actor after its restart, and save it.
+  const holders = async () => {
+    const all = await readAttestations(connection, { group: GroupName("main"), partition: Partition(0) }, 1)
+    return new Set(
+      all.flatMap(({ durable, seq, replica }) => (durable && seq > beforeLastCall ? replica : [])),
+    )
+  }
+  await expect.poll(holders, SOON).toEqual(new Set(group.names))
   isMixed = false
   await group.stopAll()
 
