@@ -11,7 +11,7 @@ import { ClassFields } from "../src/data/class-fields.ts"
 import { lineOf } from "../src/data/export.ts"
 import { readRows } from "../src/data/input.ts"
 import type { InputOptions } from "../src/data/input-row.ts"
-import { csvCellOf } from "../src/data/output.ts"
+import { csvCellOf } from "../src/data/result-formats.ts"
 import { writeTables } from "../src/data/tables.ts"
 import { BadValue } from "../src/data/value.ts"
 

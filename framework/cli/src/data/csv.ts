@@ -9,7 +9,7 @@ import {
   LINE_LENGTH_MAX,
   unreadable,
 } from "./input-row.ts"
-import { withoutFormulaMark } from "./output.ts"
+import { withoutFormulaMark } from "./result-formats.ts"
 import { columnsOf } from "./tables.ts"
 import {
   BadValue,

@@ -1,13 +1,13 @@
 import { open } from "node:fs/promises"
-import type { DatabaseSync, SQLOutputValue, StatementSync } from "node:sqlite"
+import type { DatabaseSync, StatementSync } from "node:sqlite"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import { openSqlite } from "@lockstep/runtime"
 import { print, printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
-import { csvCellOf, writeOutput } from "./output.ts"
+import { writeOutput } from "./output.ts"
+import { csvOf, isNumeric, jsonOf, type Row, textOf } from "./result-formats.ts"
 import { Snapshot, type SnapshotFlags } from "./snapshot.ts"
 import { claim, shortNameOf, writeTables } from "./tables.ts"
-import { jsonTextOf } from "./value.ts"
 
 interface SqlOptions extends SnapshotFlags {
   readonly query: string | undefined
@@ -15,8 +15,6 @@ interface SqlOptions extends SnapshotFlags {
   readonly csv: boolean
   readonly limit: number
 }
-
-type Row = ReadonlyArray<SQLOutputValue>
 
 const TABLE_ROWS_MAX = 1000
 const CELL_LENGTH_MAX = 200
@@ -88,24 +86,6 @@ function* rowsOf(statement: StatementSync, limit: number): Generator<Row> {
   }
 }
 
-function* jsonOf(columns: ReadonlyArray<string>, rows: Iterable<Row>): Generator<string> {
-  let separator = "[\n"
-  for (const row of rows) {
-    const values = row.map((cell) =>
-      typeof cell === "bigint" && Number.isSafeInteger(Number(cell)) ? Number(cell) : cell,
-    )
-    yield `${separator}{${columns.map((name, i) => `${JSON.stringify(name)}:${jsonTextOf(values[i])}`).join()}}`
-    separator = ",\n"
-  }
-  yield separator === ",\n" ? "\n]\n" : "[]\n"
-}
-
-function* csvOf(columns: ReadonlyArray<string>, rows: Iterable<Row>): Generator<string> {
-  yield `${columns.map(csvCellOf).join()}\n`
-  for (const row of rows)
-    yield `${row.map((cell) => (isNumeric(cell) ? String(cell) : csvCellOf(textOf(cell ?? "")))).join()}\n`
-}
-
 async function writeAll(parts: Iterable<string>): Promise<void> {
   let text = ""
   for (const part of parts) {
@@ -140,12 +120,4 @@ function printTable(columns: ReadonlyArray<string>, rows: Iterable<Row>): void {
         .trimEnd(),
     )
   printStderr(`(${formatCountOf(lines.length - 1, "row")})`)
-}
-
-function isNumeric(cell: SQLOutputValue): boolean {
-  return typeof cell === "bigint" || Number.isFinite(cell)
-}
-
-function textOf(cell: NonNullable<SQLOutputValue>): string {
-  return typeof cell === "string" || isNumeric(cell) ? String(cell) : jsonTextOf(cell)
 }

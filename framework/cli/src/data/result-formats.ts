@@ -1,0 +1,44 @@
+import type { SQLOutputValue } from "node:sqlite"
+import { jsonTextOf } from "./value.ts"
+
+export type Row = ReadonlyArray<SQLOutputValue>
+
+export function* jsonOf(columns: ReadonlyArray<string>, rows: Iterable<Row>): Generator<string> {
+  let separator = "[\n"
+  for (const row of rows) {
+    const values = row.map((cell) =>
+      typeof cell === "bigint" && Number.isSafeInteger(Number(cell)) ? Number(cell) : cell,
+    )
+    yield `${separator}{${columns.map((name, i) => `${JSON.stringify(name)}:${jsonTextOf(values[i])}`).join()}}`
+    separator = ",\n"
+  }
+  yield separator === ",\n" ? "\n]\n" : "[]\n"
+}
+
+export function* csvOf(columns: ReadonlyArray<string>, rows: Iterable<Row>): Generator<string> {
+  yield `${columns.map(csvCellOf).join()}\n`
+  for (const row of rows)
+    yield `${row.map((cell) => (isNumeric(cell) ? String(cell) : csvCellOf(textOf(cell ?? "")))).join()}\n`
+}
+
+export function isNumeric(cell: SQLOutputValue): boolean {
+  return typeof cell === "bigint" || Number.isFinite(cell)
+}
+
+export function textOf(cell: NonNullable<SQLOutputValue>): string {
+  return typeof cell === "string" || isNumeric(cell) ? String(cell) : jsonTextOf(cell)
+}
+
+/** Matches text that a spreadsheet would run as a formula, and such text behind apostrophes. */
+const FORMULA = /^'*(\s*[=+@-]|[\t\r])/
+
+/** Returns text as a CSV cell. An apostrophe marks a formula as text. */
+export function csvCellOf(text: string): string {
+  const safe = FORMULA.test(text) ? `'${text}` : text
+  return /[",;|\t\r\n]|^\s|\s$/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe
+}
+
+/** Removes the apostrophe that {@link csvCellOf} has added. */
+export function withoutFormulaMark(cell: string): string {
+  return cell.startsWith("'") && FORMULA.test(cell) ? cell.slice(1) : cell
+}
