@@ -174,3 +174,33 @@ it("bundles the OpenTelemetry SDK for `telemetry`, and refuses `telemetry` witho
     stderr: expect.stringContaining("npm install @opentelemetry/sdk-node"),
   })
 })
+
+it("renders only variables with which a replica starts from its release", async () => {
+  using project = await projectWith({ "agent.cjs": "", "keys/OTEL_TRACES_EXPORTER.secret": "console" })
+  await project.run("keys")
+  const render = async (settings: object) => {
+    await writeManifest(project, { actors: "src/actors.ts", ...settings })
+    return project.run("render", "systemd")
+  }
+  for (const [env, problem] of [
+    [{ LOCKSTEP_ACTOR_BYTES_MAX: "256MB" }, /cannot start.*LOCKSTEP_ACTOR_BYTES_MAX.*256MB/],
+    [{ NODE_OPTIONS: "--max-old-space=4096" }, /cannot start.*--max-old-space/],
+    [{ NODE_OPTIONS: "--import zod" }, /cannot start.*'zod'/],
+    [{ NODE_OPTIONS: "--require ./agent.cjs" }, /cannot start.*agent\.cjs/],
+  ] as const)
+    expect
+      .soft(await render({ env }))
+      .toEqual({ code: 2, stdout: "", stderr: expect.stringMatching(problem) })
+  expect.soft(await render({ env: { NODE_OPTIONS: "--require=/opt/absent/agent.cjs" } })).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(/^Warning: .*\/opt\/absent\/agent\.cjs/),
+  })
+  for (const settings of [
+    { env: { OTEL_TRACES_EXPORTER: "console" } },
+    { secrets: ["OTEL_TRACES_EXPORTER"] },
+  ]) {
+    expect(await render(settings)).toMatchObject({ code: 0 })
+    const files = readFiles((await build(project)).folder)
+    expect([...files.values()].some((bytes) => bytes.includes("NodeSDK = class"))).toBe(true)
+  }
+})

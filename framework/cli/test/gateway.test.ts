@@ -222,6 +222,18 @@ describe("a rendered gateway", () => {
     expect(statSync(project.path(`deploy/g/${file}`)).mode & 0o777).toBe(0o600)
   })
 
+  it.each([
+    [{ OTEL_SDK_DISABLED: "true", OTEL_LOGS_EXPORTER: "none", OTEL_CONFIG_FILE: "/etc/otel.yaml" }, {}],
+    [{ OTEL_RESOURCE_ATTRIBUTES: "team=a" }, { OTEL_METRICS_EXPORTER: "Prometheus" }],
+    [{ OTEL_METRICS_EXPORTER: "none" }, { OTEL_RESOURCE_ATTRIBUTES: "team=a,service.name=b" }],
+  ])("gets %j, but not the replicas' own %j", async (shared, own) => {
+    const env = JSON.stringify({ ...shared, ...own })
+    using project = new GatewayProject("hosts: [g], callers: [web]", `tls: { ca: ca.pem }\nenv: ${env}`)
+    await project.keys()
+    project.render()
+    expect(JSON.parse(project.read("deploy/g/gateway.json")).variables).toEqual(shared)
+  })
+
   it("logs in to an existing cluster, and Compose publishes its plain port only on loopback", async () => {
     using project = new GatewayProject(
       "hosts: [g], callers: [web], behindProxy: true",

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os"
 import { join, resolve } from "node:path"
 import { promisify, stripVTControlCharacters } from "node:util"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
+import { isExportWanted, otelVariablesOf } from "@lockstep/replica-service/telemetry"
 import { readAvailableSecrets } from "../manifest/environment.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { printStderr } from "../subcommand.ts"
@@ -26,11 +27,11 @@ const ENTRY_POINTS = ["admin", "develop", "dynamic", "effect", "gateway", "repli
 export async function assembleRelease(
   manifest: Manifest,
 ): Promise<{ readonly id: string; readonly files: FileSet }> {
-  const hasTelemetry = manifest.telemetry !== undefined
+  const hasTelemetry = exportsTelemetry(manifest)
   if (hasTelemetry && !isTelemetrySdkInstalled())
     throw new Failure(
       "refused",
-      `${manifest.placeOf("telemetry")}: replicas need the OpenTelemetry SDK to export telemetry, but it is not installed. Nothing was changed.`,
+      `${manifest.placeOf(manifest.telemetry === undefined ? "env" : "telemetry")}: replicas need the OpenTelemetry SDK to export telemetry, but it is not installed. Nothing was changed.`,
       `npm install ${TELEMETRY_SDK}`,
     )
   const application = await compile(manifest)
@@ -51,6 +52,12 @@ export async function assembleRelease(
     ...(isNative && { platform: `${process.platform}-${process.arch}` }),
   }
   return { id, files: files.set("release.json", jsonFile(description)) }
+}
+
+/** A secret counts by its name, so that a machine without the secrets builds the same release. */
+function exportsTelemetry({ telemetry, env, secrets = [] }: Manifest): boolean {
+  const variables = { ...env, ...Object.fromEntries(secrets.map((name) => [name, "secret"])) }
+  return telemetry !== undefined || isExportWanted(otelVariablesOf(variables))
 }
 
 /** A shorter secret, such as `postgres`, may occur in a package by chance. */

@@ -68,9 +68,8 @@ export function gatewaySettingsOf(
     callers,
     limits,
   }
-  const variables = Object.entries(manifest.env ?? {}).filter(
-    ([name, value]) =>
-      SHARED_VARIABLE.test(name) || (name === "OTEL_SERVICE_NAME" && value.includes("{group}")),
+  const variables = Object.entries(manifest.env ?? {}).filter(([name, value]) =>
+    isShared(manifest, name, value),
   )
   const secretFiles = gatewaySecretsOf(manifest).map((name) => [name, pathOf(secretFileOf(manifest, name))])
   return {
@@ -82,12 +81,22 @@ export function gatewaySettingsOf(
   }
 }
 
-/** A trace begins at the gateway, so it must sample, propagate and export as the replicas do. */
-const SHARED_VARIABLE = /^OTEL_(?:EXPORTER_(?:OTLP|ZIPKIN)_|TRACES_|PROPAGATORS$)/
+/**
+ * A trace begins at the gateway, so it must sample, propagate and export as the replicas do. It must not take their
+ * name or their Prometheus port.
+ */
+function isShared({ telemetry }: GatewayManifest, name: string, value = ""): boolean {
+  if (name === "OTEL_SERVICE_NAME") return value.includes("{group}")
+  if (name === "OTEL_RESOURCE_ATTRIBUTES") return !/(^|,)\s*service\.(name|instance\.id)\s*=/.test(value)
+  if (name === "OTEL_METRICS_EXPORTER") return !/prometheus/i.test(value)
+  // The file would replace `telemetry`, even on a host that lacks it.
+  if (name === "OTEL_CONFIG_FILE") return telemetry === undefined
+  return name.startsWith("OTEL_")
+}
 
 /** Returns the names of the manifest's secrets that a gateway needs. */
-export function gatewaySecretsOf({ secrets = [] }: GatewayManifest): Array<string> {
-  return secrets.filter((name) => SHARED_VARIABLE.test(name))
+export function gatewaySecretsOf(manifest: GatewayManifest): Array<string> {
+  return (manifest.secrets ?? []).filter((name) => isShared(manifest, name))
 }
 
 function callerOf(manifest: GatewayManifest, name: string, pathOf: GatewayPlace["pathOf"]): GatewayCaller {

@@ -39,16 +39,19 @@ export const renderCommand = Command.make(
     const { findProjectGaps, loadProject } = await import("../project/project.ts")
     const { buildRelease } = await import("../bundle/release.ts")
     const { writeRenderedFiles } = await import("./files.ts")
+    const { checkReplicaStarts } = await import("./trial-start.ts")
     for (const path of [out, ...Option.toArray(root)]) checkExpanded(path)
     const project = await loadProject(readManifest(manifestFile))
     throwIfManifestErrors(findProjectGaps(project))
     const { manifest } = project
+    const release = await buildRelease(manifest)
     const result = (await TARGETS[target]()).render(manifest, {
       out: resolve(out),
       root: Option.getOrElse(root, () => manifest.folder),
-      release: await buildRelease(manifest),
+      release,
       truncationHost: Option.getOrUndefined(truncationHost),
     })
+    checkReplicaStarts(manifest, release)
     const written = writeRenderedFiles(result, { out, target, manifestFile, group: manifest.group })
     const inRelease = `${resolve(out, target, "release")}${sep}`
     for (const path of written) if (!resolve(path).startsWith(inRelease)) print(path)
