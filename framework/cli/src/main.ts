@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import { CliConfig, CliError, Command, GlobalFlag } from "effect/cli"
 import { splitInspectFlags } from "./dev/command.ts"
+import { flushOutput, OutputLost, watchOutput } from "./standard-streams.ts"
 import { printStderr } from "./subcommand.ts"
 import { SUBCOMMANDS } from "./subcommands.ts"
 
@@ -32,8 +33,16 @@ async function run(args: ReadonlyArray<string>): Promise<number> {
   )
   // The parser's help and errors have colours.
   for (const text of output) process[Exit.isSuccess(exit) ? "stdout" : "stderr"].write(`${text}\n`)
-  if (Exit.isSuccess(exit)) return 0
-  const error = Cause.squash(exit.cause)
+  const cut = await flushOutput()
+  if (Exit.isFailure(exit) && !(Cause.squash(exit.cause) instanceof OutputLost))
+    return report(Cause.squash(exit.cause))
+  if (cut === undefined) return 0
+  const message = `the output is incomplete: ${cut.message}. Any change that the command has made remains.`
+  return report(new Failure("failed", message, "discard the output, and make room or send it elsewhere"))
+}
+
+/** Prints a failure, and returns its exit code. */
+function report(error: unknown): number {
   if (CliError.isCliError(error)) return EXIT_CODES.usage
   const { kind, next } =
     error instanceof Failure ? error : ({ kind: "failed", next: "lockstep doctor" } as const)
@@ -41,10 +50,7 @@ async function run(args: ReadonlyArray<string>): Promise<number> {
   return EXIT_CODES[kind]
 }
 
-// the reader closed the pipe, as `head` does
-process.stdout.on("error", () => process.exit(0))
+watchOutput()
 const code = await run(splitInspectFlags(process.argv.slice(2)))
-await Promise.all(
-  [process.stdout, process.stderr].map((stream) => new Promise((done) => stream.write("", done))),
-)
+await flushOutput()
 process.exit(code) // the actors module may have left handles open

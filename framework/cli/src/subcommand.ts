@@ -1,6 +1,7 @@
 import { printableLines } from "@lockstep/core"
 import * as Effect from "effect/Effect"
 import { Flag } from "effect/cli"
+import { outputLost } from "./standard-streams.ts"
 
 export const manifestFlag = Flag.String("manifest").pipe(
   Flag.withAlias("f"),
@@ -17,11 +18,12 @@ export function toCommandHandler<Input>(
 
 /**
  * Returns a signal for long-running subcommands. After this call, SIGINT and SIGTERM abort the signal instead
- * of killing the process.
+ * of killing the process. The loss of the output aborts it too.
  */
 export function shutdownSignal(): AbortSignal {
   const controller = new AbortController()
   for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => controller.abort())
+  outputLost.addEventListener("abort", () => controller.abort())
   return controller.signal
 }
 

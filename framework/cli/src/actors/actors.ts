@@ -6,6 +6,7 @@ import { type AddressFlags, resolveAddress } from "../deployment/address.ts"
 import { checkDescribed, findClass, withProject } from "../deployment/running-project.ts"
 import { printable, printableJson } from "../terminal.ts"
 import { signatureOf } from "../contract/typescript-writer.ts"
+import { writeOutput } from "../data/output.ts"
 import { print, printStderr } from "../subcommand.ts"
 
 interface ActorsFlags extends AddressFlags {
@@ -65,7 +66,7 @@ async function printKeys(
       limit: Math.min(PAGE_KEYS_MAX, limit - count),
     })
     if (json) all.push(...page.keys)
-    else if (page.keys.length > 0) print(page.keys.map(textOfKey).join("\n"))
+    else if (page.keys.length > 0) await writeOutput(`${page.keys.map(textOfKey).join("\n")}\n`)
     count += page.keys.length
     cursor = page.cursor
   } while (cursor !== undefined && count < limit)

@@ -131,9 +131,8 @@ function openStandardOutput(timeoutMs: number): Destination {
       "pipe the output to a program, or name a file",
     )
   const write = stdout.write.bind(stdout)
-  // The project's modules may print, and a closed pipe must not end this command with success.
+  // The project's modules may print.
   stdout.write = stderr.write.bind(stderr)
-  stdout.removeAllListeners("error").on("error", () => undefined)
   let isBegun = false
   const send = (bytes: Uint8Array): Promise<void> =>
     new Promise((resolve, reject) => {
@@ -142,7 +141,7 @@ function openStandardOutput(timeoutMs: number): Destination {
           new Failure(
             "failed",
             `the archive is incomplete: ${problem}.`,
-            "check the program that reads it, discard its copy, then run the same command again",
+            "check the disk or the program that takes it, discard its copy, then run the same command again",
           ),
         )
       // Messages wait for as long as the copy takes.

@@ -2,6 +2,7 @@ import { open } from "node:fs/promises"
 import type { DatabaseSync, StatementSync } from "node:sqlite"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import { openSqlite } from "@lockstep/runtime"
+import { OutputLost } from "../standard-streams.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { writeOutput } from "./output.ts"
@@ -41,7 +42,7 @@ export async function runSql(options: SqlOptions): Promise<void> {
     if (json || csv) await writeAll(json ? jsonOf(columns, rows) : csvOf(columns, rows))
     else printTable(columns, rows)
   } catch (cause) {
-    if (cause instanceof Failure) throw cause
+    if (cause instanceof Failure || cause instanceof OutputLost) throw cause
     const next = "correct the query; an empty one lists the tables and their columns"
     throw new Failure("usage", `the query failed: ${printable(errorMessageOf(cause))}.`, next)
   }

@@ -115,8 +115,6 @@ async function enableCalledGroups(groups: ReadonlyArray<Deployment>): Promise<vo
 function interruptionSignal(): AbortSignal {
   const disconnected = new AbortController()
   process.once("SIGHUP", () => disconnected.abort())
-  for (const stream of [process.stdout, process.stderr])
-    stream.removeAllListeners("error").on("error", () => disconnected.abort())
   return AbortSignal.any([shutdownSignal(), disconnected.signal])
 }
 
