@@ -17,6 +17,14 @@ export class Counter {
     yield* context.actor(Counter, "a").add(${amount})
     yield* context.sleep("1 day")
   }
+  @Command() crash(): void { throw new TypeError("bad <call>") }
+  @Workflow() *slip(place: string, context: WorkflowContext): Steps<void> {
+    if (place === "call") yield* context.actor(Counter, "d").crash()
+    if (place === "child") yield* context.actor(Counter, "d").slip("inner")
+    if (place === "effect") yield* context.run("mail", () => { throw new TypeError("bad <effect>") }, { attempts: 1 })
+    if (place === "condition") yield* context.until(() => { throw new TypeError("bad <condition>") })
+    throw new TypeError(place === "body" ? "bad <body>" : "bad <child>")
+  }
 }
 export const actors = [Counter]`
 
@@ -66,6 +74,37 @@ describe("beside lockstep dev", () => {
     await reload("5", "cancelled")
     const { isCancelRequested, steps } = await json()
     expect([isCancelRequested, steps[0].args, steps[0].mismatchedArgs]).toEqual([undefined, [5], undefined])
+  })
+
+  it("a failed run shows its exception's message and line to operators, and not to its caller", async () => {
+    await using client = await connectDynamic({
+      servers: dev.servers,
+      limits: { deadlineMs: LONG_POLL.timeout },
+    })
+    const lines = sourceOf("5").split("\n")
+    const stackOf = (place: string) =>
+      new RegExp(
+        `TypeError: bad <${place}>\\n +at .*actors\\.ts:${lines.findIndex((line) => line.includes(`<${place}>`)) + 1}:`,
+      )
+    let id = ""
+    for (const place of ["call", "child", "effect", "condition", "body"]) {
+      id = String((await client.call("Counter", "e", "slip", [place])).result)
+      const run = client.run(id)
+      await expect.poll(() => run.status(), LONG_POLL).toMatchObject({ state: "failed" })
+      expect(JSON.stringify(await run.status())).not.toContain("bad <")
+      const shown = await outputOf(`runs show ${id}`)
+      expect(shown).toMatch(stackOf(place))
+      expect(shown.match(/^exception/gm)).toHaveLength(1)
+      const page = await (await fetch(`${dev.page}run?id=${id}`)).text()
+      expect(page).toMatch(new RegExp(`bad &\\S+;${place}&.*\\n +at .*actors\\.ts:`))
+    }
+
+    // New processes remember no exceptions.
+    project.write("actors.ts", sourceOf("6"))
+    await dev.waitForOutput("Reloaded")
+    expect(JSON.parse(await outputOf(`runs show ${id} --json`)).exceptions).toEqual([
+      { place: 'Counter("e").slip', stack: expect.stringMatching(stackOf("body")) },
+    ])
   })
 
   it("all commands prefer it, and say so if they change data or could have reached a deployment", async () => {

@@ -33,7 +33,7 @@ export {
   restartObstacleOf,
   successorOf,
 } from "./messaging/workflow/restart.ts"
-export { type StepDetails, stepDetailsOf } from "./messaging/workflow/step-details.ts"
+export { replayedExceptionOf, type StepDetails, stepDetailsOf } from "./messaging/workflow/step-details.ts"
 export { RUN_ACTIONS, type RunAction } from "./outbox/outbox-ports.ts"
 export { hasCancellation } from "./messaging/workflow/history.ts"
 export { runStatusOf, stepsOf } from "./messaging/workflow/run-status.ts"

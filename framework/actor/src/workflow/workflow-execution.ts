@@ -114,6 +114,8 @@ export class WorkflowExecution implements ContextHost {
   isOrderOpen = false
   /** Set once the run has ended, including its compensations. */
   ending: RunEnding | undefined
+  /** The error with which the body has ended. Only for operators: its stack differs between replicas. */
+  thrown: unknown
   readonly rules: WorkflowRules
   /** Set if the run's arguments do not fit the workflow's present schemas. The execution must then not start. */
   readonly argumentsProblem: string | undefined
@@ -626,6 +628,7 @@ export class WorkflowExecution implements ContextHost {
     this.#reportIfBug(result)
     this.escaped("error" in result ? result.error : stepError(decoded.error.code, decoded.error.data))
     const error = "error" in result ? result.error : undefined
+    this.thrown = error
     const { separatesErrorCodes } = this.rules
     // Encoding has replaced a result or an error that is too large, or not data.
     const isReplaced = !(error instanceof ActorError) || error.code !== decoded.error.code

@@ -17,6 +17,7 @@ export interface TargetOptions {
 
 /** The groups of a deployment that use messaging. */
 export interface Target {
+  readonly address: Address
   /** The groups that `--group` selects, or all. */
   readonly selected: ReadonlyArray<GroupOutboxes>
   /** Also includes the groups that are not selected, which the other end of a channel may be in. */
@@ -62,7 +63,7 @@ export async function withTarget(
   const selected = all.filter(({ name }) => isSelected(name))
   try {
     if (selected.length > 0 || silent.length === 0)
-      await run({ selected, all, flags, hasManagedLimits: (name) => managed.includes(name) })
+      await run({ address, selected, all, flags, hasManagedLimits: (name) => managed.includes(name) })
   } catch (cause) {
     if (cause instanceof MessagingRefused) throw new Failure("refused", cause.message, "lockstep status")
     if (!(cause instanceof MessagingUnconfirmed)) throw cause

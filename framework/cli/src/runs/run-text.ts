@@ -1,6 +1,12 @@
 import { inspect } from "node:util"
 import { parseRunId, type RunAddress, type RunStep } from "@lockstep/actor"
-import { type DetailedStep, OmittedValue, type RunChange, type RunDetails } from "@lockstep/operator/readers"
+import {
+  type DetailedStep,
+  OmittedValue,
+  type RunChange,
+  type RunDetails,
+  type RunException,
+} from "@lockstep/operator/readers"
 import { Failure, formatCount } from "@lockstep/operator/text"
 import type { RunSummary } from "@lockstep/runtime"
 import { formatTable, printable, printableJson } from "../terminal.ts"
@@ -54,7 +60,10 @@ export function formatChanges(changes: ReadonlyArray<RunChange>): ReadonlyArray<
   ]
 }
 
-export function formatRun(run: RunDetails): ReadonlyArray<string> {
+export function formatRun(
+  run: RunDetails,
+  exceptions: ReadonlyArray<RunException> = [],
+): ReadonlyArray<string> {
   const { id, version, state, startedMs, endedMs, mismatch, error, steps } = run
   const open = endedMs === undefined ? steps.filter((step) => step.endedMs === undefined) : []
   const fields = [
@@ -68,6 +77,9 @@ export function formatRun(run: RunDetails): ReadonlyArray<string> {
     ["ended", endedMs === undefined ? undefined : formatTime(endedMs)],
     ["result", state === "completed" ? formatValue(run.result) : undefined],
     ["error", error && formatError(error)],
+    ...exceptions.flatMap(({ place, stack }) =>
+      [["exception", `in ${place}`]].concat(stack.split("\n").map((line) => ["", line])),
+    ),
     ["restarted", run.restartedAs && `as ${run.restartedAs}`],
     ...open.map((step) => [
       "waits for",
@@ -132,7 +144,7 @@ function oneLine(source: string): string {
 }
 
 export function formatError({ code, data }: NonNullable<RunDetails["error"]>): string {
-  if (data === undefined) return printable(code)
+  if (data === undefined || data === null) return printable(code)
   return printable(`${code}: ${typeof data === "string" ? data : formatValue(data)}`)
 }
 

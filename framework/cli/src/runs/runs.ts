@@ -2,7 +2,9 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { RUN_STATES, type RunState, type RunStep } from "@lockstep/actor"
 import {
   type DetailedStep,
+  findRunExceptions,
   findRuns,
+  observeActivity,
   OmittedValue,
   OPEN_STATES,
   readRun,
@@ -59,6 +61,10 @@ export async function listRuns(flags: ListFlags): Promise<void> {
 export async function showRun(flags: RunFlags & { readonly json: boolean }): Promise<void> {
   return withProjectOf(flags, addressOfRun(flags.id).group, async (target) => {
     const run = await requireRun(target, flags.id, ALL_DETAILS)
+    await using activity = observeActivity(
+      target.all.map(({ name }) => ({ ...target.address.options, group: name })),
+    )
+    const exceptions = await findRunExceptions(run, () => activity.look())
     const [{ endedMs }, steps] = [run, run.steps.map(jsonOfStep)]
     const waitsFor = endedMs === undefined ? steps.filter((step) => step.endedMs === undefined) : []
     if (flags.json)
@@ -68,11 +74,12 @@ export async function showRun(flags: RunFlags & { readonly json: boolean }): Pro
           isCancelRequested: run.isCancelRequested,
           ...jsonFieldsOf({ input: run.input }),
           ...endingOf(run),
+          ...(exceptions.length > 0 && { exceptions }),
           waitsFor,
           steps,
         }),
       )
-    else print(formatRun(run).join("\n"))
+    else print(formatRun(run, exceptions).join("\n"))
   })
 }
 

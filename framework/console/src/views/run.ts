@@ -1,5 +1,12 @@
 import { parseRunId } from "@lockstep/actor"
-import { type DetailedStep, obstacleOf, readRun, type RunDetails } from "@lockstep/operator/readers"
+import {
+  type DetailedStep,
+  findRunExceptions,
+  obstacleOf,
+  readRun,
+  type RunDetails,
+  type RunException,
+} from "@lockstep/operator/readers"
 import { formatCount } from "@lockstep/operator/text"
 import {
   actorLink,
@@ -13,6 +20,7 @@ import {
   notice,
   quiet,
   remark,
+  stackTrace,
   time,
 } from "../components.ts"
 import type { View } from "../layout.ts"
@@ -39,6 +47,7 @@ export async function runView(sources: Sources, query: Query): Promise<View> {
     throw new NotFound("The group does not know this run. A run is forgotten at most a day after its end.")
   const attempt = sources.history.get(query["result"], run)
   const isPermitted = await mayChange(sources, run)
+  const exceptions = await findRunExceptions(run, () => sources.activity.fresh())
   const figures = facts(
     [
       ["State", badge(run.state, RUN_TONES[run.state])],
@@ -64,6 +73,7 @@ export async function runView(sources: Sources, query: Query): Promise<View> {
         figures,
         run.mismatch !== undefined && suspensionOf(run, { isPermitted, flags: sources.flags }),
         run.endedMs === undefined ? waitsOf(run, { isPermitted }) : outcomeOf(run, { isPermitted }),
+        exceptions.length > 0 && card("Exceptions", exceptions.map(exceptionOf)),
         run.input !== undefined &&
           card("Input", markup`<div class="padded">${argumentsOf(run.input) ?? quiet("No arguments")}</div>`),
         stepsOf(sources, run, until),
@@ -129,6 +139,10 @@ function outcomeOf(run: RunDetails, { isPermitted }: Permission): Markup {
       obstacleOf("restart", run) === undefined &&
       formOf(run, "restart", "A new run with the same input begins at the first step."),
   ])
+}
+
+function exceptionOf({ place, stack }: RunException, index: number): Markup {
+  return markup`<details class="entry"${index === 0 && " open"}><summary><strong>${stack.split("\n", 1)[0]?.slice(0, 200)}</strong> ${quiet(place)}</summary><div class="padded">${stackTrace(stack)}</div></details>`
 }
 
 function formOf({ id }: RunDetails, action: "resume" | "restart", meaning: string): Markup {

@@ -51,6 +51,7 @@ export {
   type RunDetails,
   runFilterOf,
 } from "./outbox/run-listing.ts"
+export { findRunExceptions, type RunException } from "./outbox/run-exceptions.ts"
 export { loadBetween } from "./status/load.ts"
 export {
   describeReplicasWithoutTags,

@@ -54,7 +54,7 @@ export interface ExecutedCall extends ExecutionIdentity {
   readonly code?: string | undefined
 }
 
-/** @internal An exception other than an ActorError. */
+/** @internal An exception other than an ActorError. For a run's code and effects, `id` contains the run's token. */
 export interface ThrownError extends ExecutionIdentity {
   /** The exception's name and message, followed by its stack. */
   readonly stack: string

@@ -13,6 +13,7 @@ import {
   base64Of,
   type ReportedValue,
   reportedValueOf,
+  replayedStackOf,
   type StepDetailsReport,
   stepDetailsReportsOf,
 } from "./step-details-report.ts"
@@ -71,6 +72,8 @@ export interface RunReport extends RunSummary {
   readonly input?: ReportedValue | undefined
   /** True if the run is open, and has been asked to stop. Only with `details`. */
   readonly isCancelRequested?: boolean | undefined
+  /** The exception of a failed run's own code, if the present code still throws it. Only with `details`. */
+  readonly stack?: string | undefined
   readonly stepCount: number
   readonly steps: ReadonlyArray<RunStep & StepDetailsReport>
 }
@@ -158,6 +161,7 @@ export function runReportOf(
     ...(!isRunOpen(run) && { outcome: base64Of(bytesOf(run.detail)) }),
     ...(hasInput && { input: reportedValueOf(bytesOf(run.args), INPUT_BYTES_MAX) }),
     ...(details && isRunOpen(run) && hasCancellation(run) && { isCancelRequested: true }),
+    ...(hasInput && run.state === "failed" && { stack: replayedStackOf(run, code) }),
     stepCount: all.length,
     steps,
   }

@@ -1,5 +1,12 @@
 import { abandonUserCode, determinismGuard } from "@lockstep/actor"
-import { type Run, type StepDetails, stepDetailsOf, type WorkflowCode } from "@lockstep/replication"
+import {
+  replayedExceptionOf,
+  type Run,
+  type StepDetails,
+  stepDetailsOf,
+  type WorkflowCode,
+} from "@lockstep/replication"
+import { formatError } from "./host-event.ts"
 import { runWithTimeout } from "./run-with-timeout.ts"
 
 /** @internal Encoded data as Base64, or only its size in bytes if it is over the limit of a report. */
@@ -15,6 +22,7 @@ export interface StepDetailsReport extends Pick<StepDetails, "condition" | "fail
 const VALUE_BYTES_MAX = 4096
 const CONDITION_LENGTH_MAX = 500
 const FAILURES_MAX = 25
+const STACK_LENGTH_MAX = 8192
 const REPLAY_MS_MAX = 1000
 
 /** Replays a run once, and returns a function that describes each of its steps. */
@@ -36,6 +44,14 @@ export function stepDetailsReportsOf(run: Run, code: WorkflowCode): (step: numbe
       ...(failures && { failures: failures.slice(-FAILURES_MAX) }),
     }
   }
+}
+
+/** The history holds only the name of an exception, so its message and stack come from a replay. */
+export function replayedStackOf(run: Run, code: WorkflowCode): string | undefined {
+  return inTime(() => {
+    const exception = replayedExceptionOf(run, code)
+    return exception === undefined ? undefined : formatError(exception).slice(0, STACK_LENGTH_MAX)
+  })
 }
 
 export function reportedValueOf(bytes: Uint8Array, bytesMax: number): ReportedValue {

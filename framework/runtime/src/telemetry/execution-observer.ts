@@ -157,7 +157,7 @@ export class ExecutionObserver implements CommandObserver {
       const stack = formatError(ending.error).slice(0, STACK_LENGTH_MAX)
       const { type, key, member: method } = origin
       const caller = `effect ${name}, attempt ${attempt}`.slice(0, NAME_LENGTH_MAX)
-      const found = { id: randomUUID(), timeMs: Date.now(), traceId: traceIdOf(span.context) }
+      const found = { id: `${randomUUID()}/${id}`, timeMs: Date.now(), traceId: traceIdOf(span.context) }
       this.#activity.addError({
         ...found,
         type,

@@ -110,7 +110,10 @@ export function agreeOnOutbox(
   }
 }
 
-/** Code that is not deterministic passes other arguments in each replay. The agreed report then lacks them. */
+/**
+ * Code that is not deterministic passes other arguments in each replay, and a stack has its replica's paths. The agreed
+ * report lacks them if they differ.
+ */
 export function agreeOnRun(
   reports: ReadonlyMap<string, RunReport | null>,
   quorum: number,
@@ -118,13 +121,13 @@ export function agreeOnRun(
   return (
     agree(reports, quorum) ??
     agree(
-      mapAnswers(reports, (report) => report && withoutMismatchedArgs(report)),
+      mapAnswers(reports, (report) => report && withoutLocalDetails(report)),
       quorum,
     )
   )
 }
 
-function withoutMismatchedArgs(report: RunReport): RunReport {
+function withoutLocalDetails({ stack: _stack, ...report }: RunReport): RunReport {
   return { ...report, steps: report.steps.map(({ mismatchedArgs: _args, ...step }) => step) }
 }
 

@@ -98,6 +98,7 @@ export const ANSWER_SCHEMAS: Readonly<Record<keyof OutboxAnswers, z.ZodType>> = 
       outcome: z.string().optional(),
       input: value.optional(),
       isCancelRequested: z.boolean().optional(),
+      stack: z.string().optional(),
       stepCount: count,
       steps: z.array(step),
     })

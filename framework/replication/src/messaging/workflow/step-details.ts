@@ -1,3 +1,4 @@
+import { ActorError } from "@lockstep/core"
 import { eventsOf, noteOf } from "./history.ts"
 import { replayRun, type WorkflowCode } from "./replay.ts"
 import type { Failure } from "../../outbox/outbox-ports.ts"
@@ -39,4 +40,13 @@ export function stepDetailsOf(run: Run, code: WorkflowCode | undefined): Readonl
       else if ("member" in spec) detailsOf(number)[isMatch ? "args" : "mismatchedArgs"] = spec.passed
     })
   return all
+}
+
+/** Returns the exception of a failed run's own code, if a replay with `code` fails as the run has. */
+export function replayedExceptionOf(run: Run, code: WorkflowCode): unknown {
+  const live = replayRun(run, code)
+  if (typeof live === "string") return undefined
+  const { ending, thrown } = live.execution
+  if (ending === undefined || thrown instanceof ActorError) return undefined
+  return Buffer.from(run.detail, "latin1").equals(ending.outcome) ? thrown : undefined
 }
