@@ -30,20 +30,31 @@ export interface UnsettledSplit {
   readonly remedy: string
 }
 
-type AgreedSplit = Omit<NonNullable<PartitionReport["split"]>, "outbox"> & { readonly partition: number }
+type AgreedSplit = Omit<NonNullable<PartitionReport["split"]>, "outbox">
 
 const REPORT_TIMEOUT_MS = 1000
 
-/** Returns the states of splits that a quorum of a group's replicas report for its partitions. */
+/**
+ * Returns, for each partition, the latest state of splits that a quorum reports. Replicas that lag may be a quorum too,
+ * and a single backup always is one.
+ */
 export function agreedSplitsIn(all: Iterable<ReplicaReport>): ReadonlyArray<AgreedSplit> {
   const reports = new Map(Array.from(all, (report) => [report.replica, report]))
-  return agreeOnItems(reports, quorumIn(reports.values()), {
-    itemsOf: ({ partitions }): ReadonlyArray<AgreedSplit> =>
-      partitions.flatMap(({ partition, split }) =>
-        split === undefined ? [] : { partition, partitions: split.partitions, unsettled: split.unsettled },
-      ),
-    keyOf: (item) => JSON.stringify(item),
-  }).map(({ first }) => first)
+  const quorum = quorumIn(reports.values())
+  const agreed = agreeOnItems(reports, quorum, {
+    itemsOf: ({ partitions }) => partitions.filter(({ split }) => split !== undefined),
+    keyOf: ({ partition, split }) => JSON.stringify([partition, split?.partitions, split?.unsettled]),
+  }).map(({ first, replicas }) => {
+    const positions = Array.from(replicas.values(), positionOf).toSorted((a, b) => b - a)
+    return { first, position: positions[quorum - 1] ?? 0 } // a faulty replica may overstate its own
+  })
+  const oldestFirst = agreed.toSorted((a, b) => a.position - b.position)
+  const latest = new Map(oldestFirst.map(({ first }) => [first.partition, first.split]))
+  return [...latest.values()].filter((split) => split !== undefined)
+}
+
+function positionOf({ applied, term }: PartitionReport): number {
+  return term?.leased === true ? Number.MAX_SAFE_INTEGER : (term?.committed ?? applied)
 }
 
 /** `rosters` are those of the partitions in the group's metadata. */

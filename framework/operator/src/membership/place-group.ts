@@ -28,7 +28,7 @@ import { movePartition, PlacementUnfinished } from "./partition-move.ts"
 import { planVoters, type Pool } from "./pool.ts"
 import { MoveRefused } from "./rebalance.ts"
 import { holdUncleanElections } from "./unclean-election.ts"
-import { SplitPending, unsettledSplitOf } from "../split-state.ts"
+import { checkNoSplit } from "../split-state.ts"
 
 /** Options for {@link placeGroup}. */
 export interface PlaceGroupOptions extends Omit<ConnectionOptions, "name">, Pool {
@@ -237,8 +237,7 @@ async function checkReplicas(
     group.group,
     moves.flatMap(({ voters, leaving }) => voters.concat(leaving)),
   )
-  const split = unsettledSplitOf({ ...group, replicas: reports.values() })
-  if (split !== undefined) throw new SplitPending(split)
+  await checkNoSplit(connection, group)
   for (const { partition, voters, joining, leaving } of moves) {
     const obstacles = [...voters, ...leaving].flatMap((replica) => {
       const report = reports.get(replica)
