@@ -73,15 +73,15 @@ it("the signed shop goes from 1 to 4 to 16 partitions under load, while processe
   await expect.poll(() => orders.size, SLOW).toBeGreaterThan(5)
 
   await shop.render({ ...manifest, groups: groupsWith(4, 2) })
+  expect(await project.run("apply")).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/Nothing was changed.*\n.*reload the servers/),
+  })
+  supervisor.reload()
   expect(await project.run("apply", "--dry-run")).toMatchObject({
     stdout: expect.stringContaining("shop: split 1 partition into 4\n"),
     stderr: expect.stringMatching(/Group shop must split\. Calls .* wait about \d/),
   })
-  expect(await project.run("apply")).toMatchObject({
-    code: 4,
-    stderr: expect.stringMatching(/works as before.*\n.*reload the servers/),
-  })
-  supervisor.reload()
   using killed = project.start("apply")
   await printed(killed, "Dividing the partitions")
   killed.child.kill("SIGKILL")

@@ -4,7 +4,7 @@ import { join } from "node:path"
 import { inspect } from "node:util"
 import { type ConnectionOptions, generateKeyFileText, openConnection } from "@lockstep/nats"
 import { describe, expect, it } from "vitest"
-import { deleteLogs } from "../src/restore/replacement.ts"
+import { checkRoom } from "../src/deployment/room.ts"
 import { startClosed } from "./closed.ts"
 
 const LONG_TIMEOUT = { timeout: 30_000 }
@@ -98,8 +98,7 @@ describe("a server configured from a manifest", { timeout: 60_000 }, () => {
   it("makes a restore refuse to replace a group whose logs the operator may not delete", async () => {
     await using closed = await startClosed()
     await using connection = await openConnection(closed.as("operator"))
-    const manifest = { group: "other", partitions: 1 } as never // has the fields that the function reads
-    await expect(deleteLogs(connection, [manifest])).rejects.toMatchObject({
+    await expect(checkRoom(connection, [{ _tag: "Delete", stream: "LOG_other_0" }])).rejects.toMatchObject({
       kind: "refused",
       next: expect.stringContaining("reload the servers"),
     })

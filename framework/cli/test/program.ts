@@ -35,7 +35,27 @@ export class Project implements Disposable {
 
   /** Spawns `lockstep …`. `output` grows while the process runs. */
   start(...args: ReadonlyArray<string>) {
-    const child = spawn(process.execPath, [this.#program, ...args], { cwd: this.folder })
+    return this.#spawn([this.#program, ...args])
+  }
+
+  /** Like `start`, but the process gets a signal at the moment when it prints this text to stderr. */
+  startSignalled([text, signal]: readonly [string, NodeJS.Signals], ...args: ReadonlyArray<string>) {
+    const hook = `const write = process.stderr.write.bind(process.stderr)
+process.stderr.write = (text, ...rest) => {
+  const result = write(text, ...rest)
+  if (String(text).includes(${JSON.stringify(text)})) process.kill(process.pid, "${signal}")
+  return result
+}`
+    return this.#spawn([
+      "--import",
+      `data:text/javascript,${encodeURIComponent(hook)}`,
+      this.#program,
+      ...args,
+    ])
+  }
+
+  #spawn(args: ReadonlyArray<string>) {
+    const child = spawn(process.execPath, args, { cwd: this.folder })
     const output = { stdout: "", stderr: "" }
     for (const name of ["stdout", "stderr"] as const)
       child[name].setEncoding("utf8").on("data", (text) => (output[name] += text))

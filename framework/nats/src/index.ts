@@ -53,7 +53,14 @@ export {
   logSemanticsOf,
   isChildLogOf,
 } from "./group/group.ts"
-export { createChildLog, readPartitionCount, recordPartitions } from "./group/split.ts"
+export {
+  createChildLog,
+  fitSplitLogs,
+  planSplitLogs,
+  readGroupLogs,
+  readPartitionCount,
+  recordPartitions,
+} from "./group/split.ts"
 export {
   appendRosterChange,
   type LogRef,
@@ -75,6 +82,7 @@ export {
   readSeedStart,
   REPLACING_LOG_PREFIX,
   type SeedLocation,
+  seedLimitOf,
   seedStreamName,
 } from "./group/seed.ts"
 export {
@@ -84,10 +92,11 @@ export {
   readFsyncSettings,
   UnsafeSetting,
 } from "./group/settings.ts"
+export { type AccountLimits, isPermitted, readAccountLimits, type StreamVerb } from "./log/account.ts"
 export { append, type AppendResult, type LogAppender, openLogAppender } from "./log/append.ts"
 export { readServerLogCopyStates, type ServerLogCopyState, streamReportRequestOf } from "./log/copies.ts"
 export { readEnvelopes } from "./log/envelopes.ts"
-export { readLogSize, readStreamInfo, readStreamState, truncateLog } from "./log/stream.ts"
+export { readLogSize, readStreamInfo, readStreams, readStreamState, truncateLog } from "./log/stream.ts"
 export { tryLockStream } from "./log/stream-lock.ts"
 export { updateStream } from "./log/stream-update.ts"
 export { streamName } from "./log/subjects.ts"

@@ -14,6 +14,7 @@ import { planMessaging } from "./messaging.ts"
 import { planPlacement } from "./placement.ts"
 import { planRateLimits } from "./rate-limits.ts"
 import { describeUnreadyReplicas } from "../deployment/readiness.ts"
+import { checkRoom } from "../deployment/room.ts"
 import { planServerRemovals, waitForServers } from "./servers.ts"
 import type { ApplyStep } from "./step.ts"
 import { checkNoUpgrade, planVoterChanges } from "./voters.ts"
@@ -62,8 +63,13 @@ export async function applyManifest(options: ApplyOptions): Promise<void> {
     ...plans,
   ])
   const steps = [...ofServers, ...ofGroups.flat()].toSorted((a, b) => rankOf(a) - rankOf(b))
+  if (options.dryRun && ofServers.length === 0) steps.push(...(await planLogMoves(groups)))
+  if (first)
+    await checkRoom(
+      first.connection,
+      steps.flatMap(({ streams = [] }) => streams),
+    )
   if (options.dryRun) {
-    if (ofServers.length === 0) steps.push(...(await planLogMoves(groups)))
     if (steps.length === 0) steps.push(...(await planLeaderChanges(groups)))
     for (const { text } of steps) print(text)
     return printStderr(steps.length === 0 ? "There is nothing to change." : "Dry run: nothing was changed.")

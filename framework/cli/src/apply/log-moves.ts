@@ -1,6 +1,6 @@
 import { GroupName, Partition } from "@lockstep/core"
 import { type Connection, readStreamInfo, streamName } from "@lockstep/nats"
-import { pollServers } from "@lockstep/operator/readers"
+import { findRoomObstacle, pollServers, type StreamChange } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { until } from "@lockstep/runtime"
 import { type Deployment, retryWhileUnavailable, waitUntilClear } from "../deployment/deployment.ts"
@@ -44,6 +44,7 @@ export async function planLogMoves(groups: ReadonlyArray<Deployment>): Promise<R
   if (untagged.length === 0)
     return batchesOf(moves).map((batch) => ({
       text: batch.map(({ stream, from, to }) => `move a copy of ${stream} from ${from} to ${to}`).join("\n"),
+      streams: changesOf(batch),
       run: () => moveCopies(cluster, batch),
     }))
   const problem = `no log was moved, because these servers are stopped or have an older configuration: ${untagged.join(", ")}`
@@ -147,10 +148,16 @@ function batchesOf(moves: ReadonlyArray<LogMove>): ReadonlyArray<ReadonlyArray<L
   return batches
 }
 
+function changesOf(moves: ReadonlyArray<LogMove>): ReadonlyArray<StreamChange> {
+  return moves.map((move) => ({ _tag: "Move", ...move }))
+}
+
 async function moveCopies(
   { connection, manifest, timeoutMs }: Cluster,
   moves: ReadonlyArray<LogMove>,
 ): Promise<void> {
+  const obstacle = await findRoomObstacle(connection, changesOf(moves))
+  if (obstacle !== undefined) throw new Error(obstacle.problem)
   await using system = await connectAsSystemUser(manifest)
   const advance = async ({ stream, from, to }: LogMove): Promise<ReadonlyArray<string>> => {
     const log = await readLog(connection, stream)

@@ -20,6 +20,7 @@ import { inspectSurvivors, retireSurvivors } from "../deployment/survivors.ts"
 import type { Deployment } from "../deployment/deployment.ts"
 import { findEvidenceOfGroup } from "./lost-log.ts"
 import { LOST_LOG_ADVICE, recordGroup } from "../deployment/missing-group.ts"
+import { reservationsOf } from "../deployment/room.ts"
 import type { ApplyStep } from "./step.ts"
 import { evenOutPrimaries, poolOf } from "./placement.ts"
 
@@ -47,6 +48,7 @@ export async function planGroupCreation(
   const pool = poolOf(deployment)
   const voters = pool === undefined ? names.join(", ") : `${pool.voters} of ${names.length} replicas`
   const text = `create group ${group}: partitions ${partitions}${manifest.tags ? " with tags" : ""}, copies ${log.copies}, voters ${voters}`
+  const streams = reservationsOf(manifest, partitions)
   if (startEmpty.includes(group)) {
     const run = async (): Promise<void> => {
       await retireSurvivors(
@@ -58,7 +60,7 @@ export async function planGroupCreation(
       const origins = Array.from({ length: partitions }, () => ({ source: "nothing" }))
       await createLogs(connection, deployment, { signed: true, origins })
     }
-    return { text: `${text}, without its earlier data`, run }
+    return { text: `${text}, without its earlier data`, streams, run }
   }
   const evidence = await findEvidenceOfGroup(deployment)
   if (evidence !== undefined)
@@ -67,7 +69,7 @@ export async function planGroupCreation(
       `a log of group ${group} is missing from the NATS servers. ${evidence}, so an empty log will not be created in its place. Nothing was changed.`,
       `${LOST_LOG_ADVICE}. To give up the group's data, add --start-empty ${group}`,
     )
-  return { text, run: () => createLogs(connection, deployment, { signed: true }) }
+  return { text, streams, run: () => createLogs(connection, deployment, { signed: true }) }
 }
 
 /** Records that a group exists, removes what a restore has left on the servers, and spreads the primaries. */
@@ -96,7 +98,9 @@ export function planLogGrowth(
       `${placeOf("tags")}: group ${group} has tags: ${tags}, and ${obstacle}. Nothing was changed.`,
       `set tags: ${tags} for this group, or create a separate group under a new name`,
     )
-  const found = { copies: logs.map((one) => one.copiesWanted), maxBytes: logs.map((one) => one.bytesMax) }
+  // A log that a cancelled split has left without a limit gets it back in another step.
+  const limited = logs.filter(({ partition, bytesMax }) => partition === 0 || bytesMax < Infinity)
+  const found = { copies: logs.map((one) => one.copiesWanted), maxBytes: limited.map((one) => one.bytesMax) }
   const growths = (["copies", "maxBytes"] as const).flatMap((name) => {
     const [least, most] = [Math.min(...found[name]), Math.max(...found[name])]
     if (most > log[name])
@@ -113,7 +117,15 @@ export function planLogGrowth(
     await createLogs(connection, existing, { replicas, signed: authority !== undefined })
   }
   return [
-    ...(growths.length === 0 ? [] : [{ text: `grow the log: ${growths.join(", ")}`, run }]),
+    ...(growths.length === 0
+      ? []
+      : [
+          {
+            text: `grow the log: ${growths.join(", ")}`,
+            streams: reservationsOf(manifest, logs.length),
+            run,
+          },
+        ]),
     ...(manifest.tags === tags ? [] : [{ text: "turn placement tags on", run }]),
   ]
 }

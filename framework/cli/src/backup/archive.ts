@@ -6,6 +6,7 @@ import { dirname, join } from "node:path"
 import { Malformed } from "@lockstep/core"
 import { errorMessageOf, Failure, formatBytes } from "@lockstep/operator/text"
 import { decodeFrames, encodeFrame, type Offer, type SnapshotRecord } from "@lockstep/runtime"
+import { SIGNALS } from "../deployment/interruption.ts"
 
 // An archive is one line with its format, and then frames: for each group a `Group` record and the snapshots of
 // its partitions. The last frame holds the SHA-256 of everything before it.
@@ -41,7 +42,6 @@ const READ_BYTES = 64 * 1024
 const WRITE_BYTES = 256 * 1024
 
 /** The signals that interrupt a backup. */
-export const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const
 
 /** Writes an archive that only its owner can read. `file` is replaced only by a complete, synced archive. */
 export function writeArchive(file: string, records: AsyncIterable<ArchiveRecord>): Promise<void> {
@@ -150,14 +150,15 @@ export function archiveNameOf(source: ArchiveSource): string {
 /** Reads a whole archive and checks its digest. Throws a `Failure` unless it is complete and intact. */
 export async function verifyArchive(
   source: ArchiveSource,
-  onProgress?: (bytes: number) => void,
+  onProgress?: (bytes: number, group: string) => void,
 ): Promise<ArchiveSummary> {
   const groups: Array<ArchivedGroup> = []
   const records = readArchive(source)
   for (let next = await records.next(); ; next = await records.next()) {
     if (next.done === true) return { ...next.value, groups }
     if (next.value?._tag === "Group") groups.push(next.value)
-    else if (next.value?._tag === "Bucket") onProgress?.(next.value.bytes?.length ?? 0)
+    else if (next.value?._tag === "Bucket")
+      onProgress?.(next.value.bytes?.length ?? 0, groups.at(-1)?.group ?? "")
   }
 }
 

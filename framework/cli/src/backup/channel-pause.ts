@@ -16,7 +16,7 @@ import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import type { OutboxChange } from "@lockstep/replication"
 import { ask, STATUS } from "@lockstep/runtime"
 import { printStderr } from "../subcommand.ts"
-import { SIGNALS } from "./archive.ts"
+import { SIGNALS } from "../deployment/interruption.ts"
 import { copyFailure } from "./groups.ts"
 import type { GroupAccess } from "./live-group.ts"
 

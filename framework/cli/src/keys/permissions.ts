@@ -213,6 +213,7 @@ function operatorPermissions(manifest: Manifest): Permissions {
         ["CREATE", "UPDATE", "PURGE", "DELETE", "MSG.GET"].map((verb) => `${API}STREAM.${verb}.${stream}`),
       ),
       ...(managesServers(manifest) ? [`${STEP_DOWN_API}.*`] : []),
+      `${API}INFO`, // the account's limits
     ],
     subscribe: [
       `peer.${group}.*.*`,

@@ -18,6 +18,7 @@ import type { Project } from "../project/project.ts"
 import { print } from "../subcommand.ts"
 import { chooseRemains, placedSurvivorsOf, type Remains } from "./remains.ts"
 import { inspectSurvivors, retireSurvivors, runningOf } from "../deployment/survivors.ts"
+import { checkRoom } from "../deployment/room.ts"
 import { RestoreTarget } from "./target.ts"
 import { poolOf } from "../apply/placement.ts"
 import { checkUndivided } from "../backup/split-check.ts"
@@ -149,6 +150,7 @@ async function planGroup(
     },
   ]
   if (state === "rebuilt") return every("has been rebuilt already.")
+  await checkRoom(connection, target.changesOf(0)) // before the replicas stop
   const running = runningOf(survivors)
   if (options.dryRun && running.length > 0)
     return every(

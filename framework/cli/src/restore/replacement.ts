@@ -1,23 +1,53 @@
 import { GroupName, Partition } from "@lockstep/core"
 import {
   type Connection,
-  deleteStream,
   describeGroup,
   GroupMismatch,
-  LogUnavailable,
+  isPermitted,
   streamName,
   UnknownGroup,
   UnsafeSetting,
   readPartitionCount,
-  readStreamInfo,
+  readGroupLogs,
 } from "@lockstep/nats"
 import { findLaggingServers } from "@lockstep/operator"
+import { readLimits } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
-import { acceptedRisksOf } from "../manifest/existing-cluster.ts"
+import { acceptedRisksOf, managesServers } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
+import { printStderr } from "../subcommand.ts"
+
+/** The logs that a restore deletes, the first one first, and the settings of those that it creates. */
+interface Replacement {
+  readonly deleted: ReadonlyArray<string>
+  readonly log: Manifest["log"]
+}
+
+/** Plans the deletion of a group's logs. Changes nothing. Throws a `Failure`. */
+export async function planReplacement(connection: Connection, manifest: Manifest): Promise<Replacement> {
+  await checkReplaceable(connection, manifest)
+  const { group, partitions, log } = manifest
+  const logs = await readGroupLogs(connection, GroupName(group))
+  const deleted: Array<string> = []
+  // The permissions may no longer cover the logs of a cancelled split.
+  for (const [index, { config }] of logs)
+    if (index < partitions || (await isPermitted(connection, "DELETE", config.name)))
+      deleted.push(config.name)
+  const { servers, limits } = await readLimits(connection)
+  if (servers.length > 0 && (limits !== undefined || managesServers(manifest))) return { deleted, log }
+  const { max_bytes: bytes = 0, num_replicas: count } = [...logs.values()][0]?.config ?? {}
+  const copies = ([1, 3, 5] as const).find((one) => one === count && one < log.copies) ?? log.copies
+  printStderr(
+    `Warning: the operator may not read the servers' storage limits (see lockstep permissions). Check that they have room for the archive. The new logs of group ${group} are no larger than the present ones, until lockstep apply grows them.`,
+  )
+  return {
+    deleted,
+    log: { ...log, copies, maxBytes: bytes > 0 ? Math.min(bytes, log.maxBytes) : log.maxBytes },
+  }
+}
 
 /** Throws a `Failure` if the servers could not create the group's logs again, once they are deleted. */
-export async function checkReplaceable(connection: Connection, manifest: Manifest): Promise<void> {
+async function checkReplaceable(connection: Connection, manifest: Manifest): Promise<void> {
   const group = GroupName(manifest.group)
   const accept = ["single-copy-log", ...acceptedRisksOf(manifest)] as const
   await describeGroup(connection, group, { environment: "production", accept }).catch((cause: unknown) => {
@@ -38,28 +68,6 @@ export async function checkReplaceable(connection: Connection, manifest: Manifes
       "bring the servers back, then run the same command again",
     )
 }
-
-/** Deletes the groups' logs, each group's first log first. Throws a `Failure` if the servers refuse from the start. */
-export async function deleteLogs(connection: Connection, manifests: ReadonlyArray<Manifest>): Promise<void> {
-  const names = manifests.flatMap(({ group, partitions }) =>
-    Array.from({ length: partitions }, (_, index) => streamName(GroupName(group), Partition(index))),
-  )
-  // The manifest may have been raised since the servers got their permissions.
-  const found = await Promise.all(names.map((name) => readStreamInfo(connection, name)))
-  const streams = names.filter((_, index) => index === 0 || found[index] !== undefined)
-  for (const stream of streams)
-    await deleteStream(connection, stream).catch((cause: unknown) => {
-      if (stream !== streams[0] || !(cause instanceof LogUnavailable && cause.isRefused)) throw cause
-      throw new DeletionRefused(
-        "refused",
-        `${cause.detail}. The groups were not changed.`,
-        "the permissions of earlier versions of Lockstep forbid that. Run lockstep render and reload the servers, or give their administrator the output of lockstep permissions",
-      )
-    })
-}
-
-/** The servers do not let the operator delete a log. */
-export class DeletionRefused extends Failure {}
 
 export function refusal(message: string, next: string): Failure {
   return new Failure("refused", `${message} Nothing was changed.`, next)

@@ -1,4 +1,4 @@
-import { type Connection, listGroups, openConnection } from "@lockstep/nats"
+import { type Connection, deleteStream, listGroups, openConnection } from "@lockstep/nats"
 import { erasedActorsIn, erasedNameOf } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
@@ -16,6 +16,8 @@ import {
 import { recordBackup } from "../backup/backup.ts"
 import { Progress, withProgress } from "../backup/progress.ts"
 import { warnOfForgottenGroups } from "../deployment/live-groups.ts"
+import { deferInterruption } from "../deployment/interruption.ts"
+import { checkRoom } from "../deployment/room.ts"
 import { checkNames, selectNames } from "../deployment/replica-selection.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import type { Project } from "../project/project.ts"
@@ -24,7 +26,7 @@ import { printable } from "../terminal.ts"
 import { describeChannelRisks } from "./channel-warnings.ts"
 import { describeRunRisks } from "./open-runs.ts"
 import { planRebuild } from "./rebuild.ts"
-import { deleteLogs, DeletionRefused, refusal } from "./replacement.ts"
+import { refusal } from "./replacement.ts"
 import { inspectSurvivors, retireSurvivors } from "../deployment/survivors.ts"
 import { RestoreTarget } from "./target.ts"
 
@@ -47,6 +49,12 @@ interface RestorePlan {
   readonly targets: ReadonlyArray<RestoreTarget>
   /** Must throw at its end if it has yielded damaged data. */
   readonly records: () => AsyncIterable<ArchiveRecord>
+}
+
+interface VerifiedArchive extends ArchiveSummary {
+  readonly input: ArchiveSource
+  /** Returns an upper estimate of the size of a group's seeds. */
+  seedBytesOf(group: string): number
 }
 
 const CONNECT_TIMEOUT_MS = 10_000
@@ -72,6 +80,11 @@ export async function restore(options: RestoreOptions): Promise<void> {
   const plan = await (archive === undefined
     ? planRebuild(connection, project, options)
     : planFromArchive(connection, project, { ...options, archive }))
+  const changes = plan.targets.flatMap((target) => target.changesOf(archive?.seedBytesOf(target.name) ?? 0))
+  await checkRoom(
+    connection,
+    ["Delete", "Seed", "Reserve"].flatMap((tag) => changes.filter(({ _tag }) => _tag === tag)),
+  )
   const archived = archive?.groups.map(({ group }) => group)
   for (const warning of await describeChannelRisks(connection, plan.targets, archived)) printStderr(warning)
   for (const warning of await describeRunRisks(plan.targets, plan.records)) printStderr(warning)
@@ -79,17 +92,7 @@ export async function restore(options: RestoreOptions): Promise<void> {
     for (const { description } of plan.targets) print(description)
     return printStderr("Dry run: nothing was changed.")
   }
-  try {
-    await carryOut(connection, plan, timeoutMs)
-  } catch (cause) {
-    if (cause instanceof DeletionRefused) throw cause
-    const advice =
-      cause instanceof SnapshotFailed ? "check the replicas" : "check the servers and their free space"
-    const message = `the restore is not finished: ${errorMessageOf(cause).replace(" Nothing was changed.", "")}`
-    if (cause instanceof Failure && cause.kind === "refused")
-      throw new Failure("unfinished", message, cause.next)
-    throw new Failure("unfinished", message, `${advice}, then run the same command again`)
-  }
+  await carryOutOrCleanUp(connection, plan, timeoutMs)
   if (archive !== undefined)
     await recordBackup(
       connection,
@@ -110,17 +113,23 @@ function checkFlags({ file, fromReplicas, acceptLoss, without, replace }: Restor
     throw new Failure("usage", "--accept-loss and --without apply only to --from-replicas.", next)
 }
 
-async function verify(input: ArchiveSource): Promise<ArchiveSummary & { readonly input: ArchiveSource }> {
+async function verify(input: ArchiveSource): Promise<VerifiedArchive> {
   const progress = new Progress(`Verified ${archiveNameOf(input)}`)
-  const summary = await verifyArchive(input, (bytes) => progress.add(bytes))
+  const rowBytes = new Map<string, number>()
+  const summary = await verifyArchive(input, (bytes, group) => {
+    progress.add(bytes)
+    rowBytes.set(group, (rowBytes.get(group) ?? 0) + bytes)
+  })
+  const seedBytesOf = (group: string): number =>
+    [...rowBytes].reduce((left, [other, bytes]) => (other === group ? left : left - bytes), summary.bytes)
   printStderr(`${archiveNameOf(input)} is intact: ${describeArchive(summary)}`)
-  return { ...summary, input }
+  return { ...summary, input, seedBytesOf }
 }
 
 async function planFromArchive(
   connection: Connection,
   project: Project,
-  options: RestoreOptions & { readonly archive: ArchiveSummary & { readonly input: ArchiveSource } },
+  options: RestoreOptions & { readonly archive: VerifiedArchive },
 ): Promise<RestorePlan> {
   const { input, digest: source, groups } = options.archive
   const file = archiveNameOf(input)
@@ -176,22 +185,45 @@ async function checkNoneErased(
       )
 }
 
+async function carryOutOrCleanUp(
+  connection: Connection,
+  plan: RestorePlan,
+  timeoutMs: number,
+): Promise<void> {
+  const { targets } = plan
+  using locks = new DisposableStack()
+  for (const target of targets) locks.use(await target.begin())
+  const isReplacing = targets.some((target) => target.isReplacing)
+  using interruption = deferInterruption(
+    isReplacing ? "The restore goes on, because the group would stay down." : "Ending the restore.",
+  )
+  try {
+    await carryOut(connection, plan, { timeoutMs, signal: isReplacing ? undefined : interruption.signal })
+  } catch (cause) {
+    await Promise.allSettled(targets.map((target) => target.discardSeeds()))
+    const message = `the restore is not finished: ${errorMessageOf(cause).replace(" Nothing was changed.", "")}`
+    if (cause instanceof Failure && cause.kind === "refused")
+      throw new Failure("unfinished", message, cause.next)
+    if (cause === interruption.signal.reason)
+      throw new Failure("unfinished", message, "run the same command again")
+    const advice =
+      cause instanceof SnapshotFailed ? "check the replicas" : "check the servers and their free space"
+    throw new Failure("unfinished", message, `${advice}, then run the same command again`)
+  }
+}
+
 /** Stores all seeds before it creates a log, so that no replica starts from a source that turns out damaged. */
 async function carryOut(
   connection: Connection,
   { targets, records }: RestorePlan,
-  timeoutMs: number,
+  { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal: AbortSignal | undefined },
 ): Promise<void> {
-  for (const target of targets) await target.createSeedStream()
   // The logs go first, because the truncation service removes the seeds of a group that is running.
   const replaced = targets.filter(({ isReplacing }) => isReplacing)
-  await deleteLogs(
-    connection,
-    replaced.map(({ group }) => group.manifest),
-  )
+  for (const stream of replaced.flatMap(({ deleted }) => deleted)) await deleteStream(connection, stream)
   for (const { name } of replaced)
     printStderr(
-      `Deleted the logs of group ${name}. If this command is interrupted, the group stays down until you run it again.`,
+      `Deleted the logs of group ${name}. If this command is killed, the group stays down until you run it again.`,
     )
   await retire(connection, replaced, timeoutMs)
   for (const target of targets) await target.purgeUnusedSeeds()
@@ -200,6 +232,7 @@ async function carryOut(
     undefined,
   ]
   for await (const record of withProgress("Stored", onlyOf(targets, records()))) {
+    signal?.throwIfAborted()
     if (record._tag !== "Bucket") await writer?.end()
     if (record._tag === "Group")
       [target, writer] = [targets.find(({ name }) => name === record.group), undefined]
@@ -214,6 +247,7 @@ async function carryOut(
     targets.filter(({ isNew }) => isNew),
     timeoutMs,
   )
+  signal?.throwIfAborted()
   for (const one of targets) {
     await one.create()
     print(one.description)

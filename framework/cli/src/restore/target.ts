@@ -9,21 +9,26 @@ import {
   purgeSeeds,
   readSeedStart,
   readStreamInfo,
+  seedStreamName,
   streamName,
+  tryLockStream,
+  readGroupLogs,
   tagsObstacleOf,
 } from "@lockstep/nats"
 import { SeedWriter } from "@lockstep/operator"
+import type { StreamChange } from "@lockstep/operator/readers"
 import { encodeCheckpointRequest, decodeBucket } from "@lockstep/replication"
-import { checkClassShapes, possibleGroupsOf, type SnapshotRecord } from "@lockstep/runtime"
+import { checkClassShapes, possibleGroupsOf, type SnapshotRecord, until } from "@lockstep/runtime"
 import { Failure, formatCountOf } from "@lockstep/operator/text"
 import { createLogs } from "../apply/logs.ts"
 import type { ArchivedGroup } from "../backup/archive.ts"
+import { reservationsOf } from "../deployment/room.ts"
 import { describeClasses, findFaultToleranceGaps } from "../project/classes.ts"
 import { hasMessaging } from "../manifest/links.ts"
 import { manifestOfGroup } from "../manifest/manifest.ts"
 import type { Project, ProjectGroup } from "../project/project.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
-import { checkReplaceable, refusal } from "./replacement.ts"
+import { planReplacement, refusal } from "./replacement.ts"
 
 /** One group that a restore creates. An interrupted restore may have left some of its logs. */
 export class RestoreTarget {
@@ -39,6 +44,8 @@ export class RestoreTarget {
   readonly isNew: boolean
   /** True if the servers have logs of the group, which the restore deletes. */
   readonly isReplacing: boolean
+  /** The names of those logs, the first one first. */
+  readonly deleted: ReadonlyArray<string>
 
   /**
    * Checks that the project can host the saved group, and that the servers hold no other data of that group
@@ -58,15 +65,15 @@ export class RestoreTarget {
     )
     const logs = all.slice(0, saved.partitions) // a later split has added the others
     if (from.mayReplace === true && all.some((log) => log !== undefined)) {
-      await checkReplaceable(connection, group.manifest)
+      const { deleted, log } = await planReplacement(connection, group.manifest)
       const origins = logs.map(() => undefined)
       return new RestoreTarget(connection, {
         saved,
         source,
-        group,
+        group: { ...group, manifest: { ...group.manifest, log } },
         origins,
         isInUse: false,
-        isReplacing: true,
+        deleted,
       })
     }
     const origins = logs.map((log) => originFromMetadata(log?.config.metadata))
@@ -88,13 +95,13 @@ export class RestoreTarget {
       group,
       origins,
       isInUse: isReleased,
-      isReplacing: false,
+      deleted: [],
     })
   }
 
   private constructor(
     connection: Connection,
-    parts: Pick<RestoreTarget, "saved" | "group" | "isInUse" | "isReplacing"> & {
+    parts: Pick<RestoreTarget, "saved" | "group" | "isInUse" | "deleted"> & {
       readonly source: string
       readonly origins: Array<LogOrigin | undefined>
     },
@@ -103,7 +110,8 @@ export class RestoreTarget {
     this.saved = parts.saved
     this.group = parts.group
     this.isInUse = parts.isInUse
-    this.isReplacing = parts.isReplacing
+    this.isReplacing = parts.deleted.length > 0
+    this.deleted = parts.deleted
     this.isNew = parts.origins.includes(undefined)
     this.#source = parts.source
     this.#origins = parts.origins
@@ -124,8 +132,31 @@ export class RestoreTarget {
     return this.saved.partitions < this.group.manifest.partitions
   }
 
-  createSeedStream(): Promise<void> {
-    return createSeedStream(this.#connection, this.name, this.group.manifest.log.copies)
+  /** Returns the changes on the servers, for a saved state of this size. */
+  changesOf(bytes: number): ReadonlyArray<StreamChange> {
+    const { manifest } = this.group
+    return [
+      ...this.deleted.map((stream) => ({ _tag: "Delete", stream }) as const),
+      { _tag: "Seed", stream: seedStreamName(this.name), copies: manifest.log.copies, bytes },
+      ...reservationsOf(manifest, this.saved.partitions),
+    ]
+  }
+
+  /** Creates the seed stream, and keeps other restores out until disposal. Throws a `Failure` if one is running. */
+  async begin(): Promise<Disposable> {
+    await createSeedStream(this.#connection, this.name, this.group.manifest.log.copies)
+    const wanted = { stream: seedStreamName(this.name), name: "lockstep-restore" }
+    const unlocked = { [Symbol.dispose]: () => undefined } // the seeds wait for an unavailable stream
+    const lock = await until(() => tryLockStream(this.#connection, wanted).catch(() => unlocked), LOCK_WAIT)
+    if (lock !== undefined) return lock
+    throw refusal(`another restore of group ${this.name} is running.`, "wait for its end")
+  }
+
+  /** Frees the storage of a restore that has failed, unless a log may refer to its seeds. */
+  async discardSeeds(): Promise<void> {
+    const logs = [...(await readGroupLogs(this.#connection, this.name)).values()]
+    if (logs.every(({ config }) => originFromMetadata(config.metadata) === undefined))
+      await purgeSeeds(this.#connection, this.name)
   }
 
   /** Removes the seeds of an earlier attempt, unless a log refers to them. */
@@ -190,6 +221,8 @@ export class RestoreTarget {
 }
 
 const APPEND_ATTEMPTS_MAX = 10
+/** The servers take a moment to notice that the holder of a lock has died. */
+const LOCK_WAIT = { timeoutMs: 3000, intervalMs: 200 }
 
 /** Finds the saved group's settings and classes in the project. Throws a `Failure` if they do not fit. */
 function matchProject(project: Project, saved: ArchivedGroup): ProjectGroup {

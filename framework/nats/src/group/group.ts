@@ -30,12 +30,7 @@ import {
 } from "../log/roster-metadata.ts"
 import { type LogOrigin, originMetadataOf, REPLACING_LOG_PREFIX } from "./seed.ts"
 import { logIdentityMetadata, parseLogIdentity } from "../auth/signed-log.ts"
-import {
-  addStream,
-  callJetStreamWithRetries,
-  readStreamInfo,
-  PARTITIONS_METADATA_KEY,
-} from "../log/stream.ts"
+import { addStream, listStreams, readStreamInfo, PARTITIONS_METADATA_KEY } from "../log/stream.ts"
 import { updateStream } from "../log/stream-update.ts"
 import { streamName } from "../log/subjects.ts"
 
@@ -629,13 +624,7 @@ async function awaitLog(
 }
 
 /** Returns the names of all groups on the servers, sorted. Rejects with LogUnavailable. */
-export function listGroups(connection: Connection): Promise<ReadonlyArray<string>> {
-  return callJetStreamWithRetries(connection, "could not list the groups", async (streams) => {
-    const names: Array<string> = []
-    for await (const name of streams.names()) {
-      const group = /^LOG_(.+)_0$/.exec(name)?.[1]
-      if (group !== undefined) names.push(group)
-    }
-    return names.toSorted()
-  })
+export async function listGroups(connection: Connection): Promise<ReadonlyArray<string>> {
+  const names = await listStreams(connection, "could not list the groups")
+  return names.flatMap((name) => /^LOG_(.+)_0$/.exec(name)?.[1] ?? []).toSorted()
 }

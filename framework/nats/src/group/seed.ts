@@ -110,9 +110,14 @@ export async function purgeSeeds(connection: Connection, group: GroupName): Prom
 async function fitLimit(connection: Connection, group: GroupName, addedBytes: number): Promise<void> {
   const info = await readStreamInfo(connection, seedStreamName(group))
   if (info === undefined || info.config.max_bytes <= 0) return
-  const needed = info.state.bytes + addedBytes + ROOM_BYTES
-  if (addedBytes > 0 && info.config.max_bytes >= needed) return
-  await updateStream(connection, info.config.name, () => ({ max_bytes: Math.ceil(GROWTH * needed) }))
+  const bytes = info.state.bytes + addedBytes
+  if (addedBytes > 0 && info.config.max_bytes >= bytes + ROOM_BYTES) return
+  await updateStream(connection, info.config.name, () => ({ max_bytes: seedLimitOf(bytes) }))
+}
+
+/** Returns the most that a seed stream with a size limit reserves for this many bytes. */
+export function seedLimitOf(bytes: number): number {
+  return Math.ceil(GROWTH * (bytes + ROOM_BYTES))
 }
 
 /** Stores bytes in the seed stream, and returns the position of each message. Rejects with LogUnavailable. */

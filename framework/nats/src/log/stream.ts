@@ -146,6 +146,25 @@ export function readStreamInfo(
   })
 }
 
+/** Returns the account's streams whose names are wanted. Rejects with {@link LogUnavailable}. */
+export async function readStreams(
+  connection: Connection,
+  isWanted: (name: string) => boolean,
+): Promise<ReadonlyArray<StreamInfo>> {
+  const names = await listStreams(connection, "could not list the streams")
+  const infos = await Promise.all(names.filter(isWanted).map((name) => readStreamInfo(connection, name)))
+  return infos.filter((info) => info !== undefined)
+}
+
+/** Returns the names of the account's streams. Rejects like {@link callJetStreamWithRetries}. */
+export function listStreams(connection: Connection, failure: string): Promise<ReadonlyArray<string>> {
+  return callJetStreamWithRetries(connection, failure, async (streams) => {
+    const names: Array<string> = []
+    for await (const name of streams.names()) names.push(name)
+    return names
+  })
+}
+
 /** Creates the stream unless it already exists. Rejects with {@link LogUnavailable}. */
 export function addStream(
   connection: Connection,

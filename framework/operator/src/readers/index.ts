@@ -111,3 +111,4 @@ export {
   watchingForErasures,
 } from "./erasure-recorder.ts"
 export { record, recordingIn } from "./recording.ts"
+export { findRoomObstacle, readLimits, type StreamChange } from "./room.ts"

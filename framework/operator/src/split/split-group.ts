@@ -6,6 +6,7 @@ import {
   type ConnectionOptions,
   createChildLog,
   describeGroup,
+  fitSplitLogs,
   type GroupDescriptor,
   LogUnavailable,
   openConnection,
@@ -23,7 +24,7 @@ import {
   type SplitStage,
   type SplitStep,
 } from "@lockstep/replication"
-import { planSplit, type SplitPlan, type SplitRisks } from "./split-plan.ts"
+import { checkSplitRoom, planSplit, type SplitPlan, type SplitRisks } from "./split-plan.ts"
 import { SplitSurvey } from "./split-survey.ts"
 
 /** Options for {@link splitGroup}. */
@@ -84,7 +85,9 @@ export async function splitGroup(options: SplitGroupOptions): Promise<GroupDescr
   const { deadlineMs = DEADLINE_MS } = options
   if (!(deadlineMs >= 0)) throw new TypeError(`deadlineMs must be a non-negative number; got ${deadlineMs}.`)
   await using connection = await openConnection({ ...options, name: "lockstep-split-group" })
-  await carryOutSplit(connection, await planSplit(connection, group, options), options)
+  const plan = await planSplit(connection, group, options)
+  await checkSplitRoom(connection, plan)
+  await carryOutSplit(connection, plan, options)
   return await describeGroup(connection, group)
 }
 
@@ -105,13 +108,36 @@ const STAGE_TEXTS: Readonly<Record<SplitStage, string>> = {
   pruning: "Removing the moved actors from the old partitions",
 }
 
-/** Settles the group's last attempt, and makes a new one if the plan needs it. */
+interface CarryOutOptions extends Pick<SplitGroupOptions, "deadlineMs" | "onProgress"> {
+  /** Cancels a split that is still being prepared. A later one goes on, because messages wait for its end. */
+  readonly signal?: AbortSignal
+}
+
+/** Settles the group's last attempt, and makes a new one if the plan needs it. Unused logs then reserve no storage. */
 export async function carryOutSplit(
   connection: Connection,
   plan: SplitPlan,
-  options: Pick<SplitGroupOptions, "deadlineMs" | "onProgress">,
+  options: CarryOutOptions,
 ): Promise<void> {
-  if (plan.from === plan.to && !plan.isUnsettled) return
+  const { group } = plan.group
+  try {
+    if (plan.to > plan.from) await fitSplitLogs(connection, group, plan.to)
+    if (plan.to > plan.from || plan.isUnsettled) await runWatchedSteps(connection, plan, options)
+  } catch (cause) {
+    if (cause instanceof SplitUnfinished && cause.isSettled)
+      await fitSplitLogs(connection, group).catch(() =>
+        options.onProgress?.("The new logs keep their reservations until the next request."),
+      )
+    throw cause
+  }
+  await fitSplitLogs(connection, group)
+}
+
+async function runWatchedSteps(
+  connection: Connection,
+  plan: SplitPlan,
+  options: CarryOutOptions,
+): Promise<void> {
   if (plan.votes === undefined) return await runSteps(connection, plan, options)
   // A group that can split stores whole checkpoints, so its quorum is all that their download needs.
   const mode = stateMachine({ faults: plan.votes - 1, faultModel: "byzantine" })
@@ -124,7 +150,7 @@ export async function carryOutSplit(
 async function runSteps(
   connection: Connection,
   plan: SplitPlan,
-  { deadlineMs = DEADLINE_MS, onProgress }: Pick<SplitGroupOptions, "deadlineMs" | "onProgress">,
+  { deadlineMs = DEADLINE_MS, onProgress, signal }: CarryOutOptions,
 ): Promise<void> {
   const group = await describeGroup(connection, plan.group.group) // tags may have been turned on since
   const wanted = { partitions: plan.to, tags: group.tags === true }
@@ -147,9 +173,13 @@ async function runSteps(
         isSettled: true,
       })
     }
+    if (isSettled && signal?.aborted === true)
+      throw new SplitUnfinished(group.group, { problem: "it was interrupted", isSettled })
     isSettled &&= step.stage === "reading" || step.stage === "preparing"
     try {
-      await Promise.all(step.actions.map((action) => carryOut(action, { connection, group, survey })))
+      const running = step.actions.map((action) => carryOut(action, { connection, group, survey }))
+      await Promise.allSettled(running) // no log may appear after the cleanup
+      await Promise.all(running)
       await survey.refresh()
     } catch (cause) {
       if (!(cause instanceof LogUnavailable)) throw cause

@@ -1,5 +1,13 @@
-import { GroupName, PARTITIONS_MAX } from "@lockstep/core"
-import { checkSigningKey, type Connection, describeGroup, type GroupDescriptor } from "@lockstep/nats"
+import { GroupName, Partition, PARTITIONS_MAX } from "@lockstep/core"
+import {
+  checkSigningKey,
+  type Connection,
+  describeGroup,
+  type GroupDescriptor,
+  planSplitLogs,
+  readGroupLogs,
+  streamName,
+} from "@lockstep/nats"
 import {
   agreeOnItems,
   ask,
@@ -21,7 +29,7 @@ export class SplitRefused extends Error {
   readonly _tag = "SplitRefused"
   override readonly name = "SplitRefused"
   /**
-   * Whether the number is impossible, a group or a replica is not fit, a replica is not ready yet, or a risk needs an
+   * Whether the number is impossible, a group, a replica or a server is not fit, a replica is not ready yet, or a risk needs an
    * `accept` option.
    */
   readonly reason: "count" | "unfit" | "unready" | "old-callers" | "pause"
@@ -137,6 +145,26 @@ export async function planSplit(
         "split in smaller steps, first delete old events by lowering `eventBytes`, wait until there are fewer timers and runs",
     })
   return { ...plan, pauseMs }
+}
+
+/** Rejects with SplitRefused if the servers have no room for the new logs, or do not permit them. */
+export async function checkSplitRoom(
+  connection: Connection,
+  { group: { group }, from, to }: SplitPlan,
+): Promise<void> {
+  if (from === to) return
+  const { findRoomObstacle } = await import("../readers/index.ts")
+  const logs = await readGroupLogs(connection, group)
+  const { num_replicas: copies = 1, max_bytes: maxBytes = 0 } = logs.get(0)?.config ?? {}
+  const added = Array.from({ length: to }, (_, index) => Partition(index))
+    .filter((partition) => !logs.has(partition))
+    .map((partition) => ({ stream: streamName(group, partition), copies, maxBytes }))
+  const changes = [...(await planSplitLogs(connection, group, to)), ...added]
+  const obstacle = await findRoomObstacle(
+    connection,
+    changes.map((one) => Object.assign({ _tag: "Reserve" } as const, one)),
+  )
+  if (obstacle !== undefined) throw new SplitRefused(group, { reason: "unfit", ...obstacle })
 }
 
 function checkCount({ group }: GroupDescriptor, from: number, to: number): void {

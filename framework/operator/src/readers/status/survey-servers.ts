@@ -12,6 +12,7 @@ const StreamSchema = z.object({
 const MetadataGroupSchema = z.object({
   leader: z.string().optional(),
   peer: z.string().default(""),
+  cluster_size: z.number().optional(),
   replicas: z
     .array(
       z.object({
@@ -37,6 +38,8 @@ const ServerReplySchema = z.object({
     /** Whether JetStream is off. The other fields then mean nothing. */
     disabled: z.boolean().default(false),
     streams: z.number().default(0),
+    storage: z.number().default(0),
+    reserved_storage: z.number().default(0),
     meta_cluster: MetadataGroupSchema.optional(),
     config: z.object({ max_storage: z.number(), sync_always: z.boolean().default(false) }),
     account_details: z.array(z.object({ stream_detail: z.array(StreamSchema).default([]) })).default([]),
@@ -50,6 +53,7 @@ export type ServerReply = z.output<typeof ServerReplySchema>
 const SUBJECT = "lockstep.settings"
 const DETAILS = {
   settings: () => ({}),
+  storage: ({ jetStreamDomain: domain }: Connection) => ({ domain }),
   streams: streamReportRequestOf,
   consumers: (connection: Connection) => ({
     ...streamReportRequestOf(connection),
