@@ -16,8 +16,14 @@ export interface MutantResult {
 
 /** Runs the mutated simulator in a worker thread, on one world after another, until a rule breaks. */
 export async function testMutant(mutant: Mutant, firstSeed: number): Promise<MutantResult> {
-  const { mode = "state-machine", rateLimited = false, stuckCalls = false, seedsMax } = mutant
-  const trial: MutantJob = { limits: { mode, rateLimited, stuckCalls }, firstSeed, seedsMax }
+  const {
+    mode = "state-machine",
+    rateLimited = false,
+    stuckCalls = false,
+    unmounted = false,
+    seedsMax,
+  } = mutant
+  const trial: MutantJob = { limits: { mode, rateLimited, stuckCalls, unmounted }, firstSeed, seedsMax }
   const worker = new Worker(await bundleSimulator("mutant.ts", mutant), { eval: true, workerData: trial })
   const [verdict] = (await once(worker, "message")) as [Verdict] // posted by mutant.ts
   await worker.terminate()

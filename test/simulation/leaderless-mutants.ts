@@ -115,4 +115,15 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
     seedsMax: 1500,
     mode: "leaderless",
   },
+  {
+    name: "empty-owners-recover",
+    bug: "owners with empty folders recover from each other",
+    file: "replication/src/modes/leaderless/recovery.ts",
+    find: "state.options.needsIntactPeer === true",
+    replace: "false",
+    seed: 1,
+    seedsMax: 100,
+    mode: "leaderless",
+    unmounted: true,
+  },
 ]

@@ -33,6 +33,7 @@ Runs the protocols in simulated worlds, one per seed, and reports the rules that
   --workload NAME      only worlds with this workload, such as counter
   --rate-limited       an operator limits a caller's rate (state machine only)
   --stuck-calls        calls never end, and voters time out wrongly (state machine only)
+  --unmounted          replicas start on empty folders, and get their disks back (the first four modes)
   --history FILE       write the calls as JSON lines (docs/reference/history-format.md)
   --traces FILE        write each world's trace hash; a pure refactoring changes none of them
   --workers N          number of threads (default: one per core)
@@ -53,6 +54,7 @@ const { values: options } = commandLine(USAGE, {
     workload: { type: "string" },
     "rate-limited": { type: "boolean", default: false },
     "stuck-calls": { type: "boolean", default: false },
+    unmounted: { type: "boolean", default: false },
     history: { type: "string" },
     workers: { type: "string", default: String(availableParallelism()) },
     traces: { type: "string" },
@@ -71,6 +73,7 @@ const limits: ScenarioConstraints = {
   ...(options.workload !== undefined && { workload: options.workload }),
   ...(options["rate-limited"] && { rateLimited: true }),
   ...(options["stuck-calls"] && { stuckCalls: true }),
+  ...(options.unmounted && { unmounted: true }),
 }
 
 if (options.scenario !== undefined) replay(JSON.parse(readFileSync(options.scenario, "utf8")) as Scenario)

@@ -158,4 +158,15 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     seedsMax: 1000,
     mode: "multi-master",
   },
+  {
+    name: "empty-sites-recover",
+    bug: "sites with empty folders recover from each other",
+    file: "replication/src/modes/multi-master/readiness.ts",
+    find: "options.needsIntactPeer === true",
+    replace: "false",
+    seed: 16,
+    seedsMax: 100,
+    mode: "multi-master",
+    unmounted: true,
+  },
 ]

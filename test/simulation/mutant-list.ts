@@ -29,4 +29,6 @@ export interface Mutant {
   readonly rateLimited?: true
   /** If true, the worlds have calls that exceed the limit of the watchdog. */
   readonly stuckCalls?: true
+  /** If true, replicas start on empty folders. */
+  readonly unmounted?: true
 }

@@ -334,4 +334,15 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     seedsMax: 1000,
     mode: "primary-backup",
   },
+  {
+    name: "empty-replica-wins",
+    bug: "a replica with an empty folder stands without a candidate that has history",
+    file: "replication/src/modes/primary-backup/backup.ts",
+    find: "candidacies.some(({ position }) => position > 0)",
+    replace: "true",
+    seed: 1,
+    seedsMax: 100,
+    mode: "primary-backup",
+    unmounted: true,
+  },
 ]

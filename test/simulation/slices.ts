@@ -55,12 +55,13 @@ export function replays({ failed }: Done, { limits }: Job): ReadonlyArray<string
 /** Returns the command that runs one world. The world depends on the constraints as well as on the seed. */
 export function replayCommand(
   seed: number,
-  { mode, purpose, workload, rateLimited, stuckCalls }: Job["limits"],
+  { mode, purpose, workload, rateLimited, stuckCalls, unmounted }: Job["limits"],
 ): string {
   const flags = [
     mode !== undefined && `--mode ${mode}`,
     purpose !== undefined && `--purpose ${purpose}`,
     workload !== undefined && `--workload ${workload}`,
+    unmounted === true && "--unmounted",
     rateLimited === true && "--rate-limited",
     stuckCalls === true && "--stuck-calls",
   ]

@@ -66,6 +66,7 @@ export function planSoak(seed: number): ReadonlyArray<Step> {
       ...SIMULATED_MODES.map(({ kind }) => kind),
       "state-machine --rate-limited",
       "state-machine --stuck-calls",
+      "primary-backup --unmounted",
     ].map(simulator),
   ]
 }

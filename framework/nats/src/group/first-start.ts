@@ -20,8 +20,8 @@ const STARTED = Buffer.from("started")
 
 /**
  * Determines whether this is the replica's first start. Appends a start marker to the log, unless the replica
- * already has a marker or the log predates start markers. Returns true only if the log proves that the
- * replica has never started before.
+ * already has a marker or the log predates start markers. Returns `"unknown"` unless the log proves
+ * that the start is the first, or a later one.
  *
  * Rejects with LogUnavailable if the log cannot be read or written. After such a failure, the replica must
  * not serve requests. Without the marker, its next start would be mistaken for its first.
@@ -30,7 +30,7 @@ export function recordFirstReplicaStart(
   connection: Connection,
   log: LogRef,
   replica: ReplicaId,
-): Promise<boolean> {
+): Promise<"first" | "later" | "unknown"> {
   const stream = streamName(log.group, log.partition)
   const subject = entrySubject(log.group, log.partition, { replica })
   let ownSeq: number | undefined
@@ -40,11 +40,8 @@ export function recordFirstReplicaStart(
     async (streams) => {
       if (ownSeq === undefined) {
         const { config, state } = await streams.info(stream, { subjects_filter: subject })
-        if (
-          config.metadata?.[START_MARKERS_ENABLED_METADATA_KEY] === undefined ||
-          state.subjects?.[subject] !== undefined
-        )
-          return false
+        if (config.metadata?.[START_MARKERS_ENABLED_METADATA_KEY] === undefined) return "unknown"
+        if (state.subjects?.[subject] !== undefined) return "later"
         const result = await append(connection, { ...log, writer: { replica } }, STARTED)
         if (result._tag !== "Appended") throw new Error(result.detail)
         ownSeq = result.seq
@@ -56,7 +53,7 @@ export function recordFirstReplicaStart(
           "could not check whether this replica has started before: the NATS server that replied has an outdated copy of the log",
         )
       const isComplete = state.messages === state.last_seq
-      return isComplete && state.subjects?.[subject] === 1
+      return isComplete && state.subjects?.[subject] === 1 ? "first" : "unknown"
     },
   )
 }

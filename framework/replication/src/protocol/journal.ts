@@ -22,6 +22,11 @@ export type JournalOutput =
       readonly from: number
       readonly records: ReadonlyArray<Uint8Array>
     }
+  /**
+   * Keep a copy of the stored history, because the next output discards writes that the peers lack: the last
+   * `records`, or the whole `state`. Equal histories have equal names.
+   */
+  | { readonly _tag: "SetAside"; readonly name: string; readonly discards: "records" | "state" }
   /** The journal may be trimmed below this position, because a checkpoint on disk covers it. */
   | { readonly _tag: "Trim"; readonly below: number }
   /**

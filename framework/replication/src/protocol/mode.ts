@@ -241,6 +241,11 @@ export interface ReplicaOptions extends PartitionMembership {
   /** The state of the disk at startup, for modes that read no log. Default: `"intact"`. */
   readonly disk?: DiskState
   /**
+   * True if the lost disk may only be unmounted. Recovery then needs a peer that has its data, because replicas with
+   * empty folders would otherwise recover nothing from each other, and serve that.
+   */
+  readonly needsIntactPeer?: boolean
+  /**
    * If true, a replica that has lost its disk recovers from the peers that respond, without waiting for the
    * others. An operator sets this, accepting that acknowledged writes may be lost.
    */

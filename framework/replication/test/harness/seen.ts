@@ -40,6 +40,8 @@ export class Seen {
   readonly requests: Array<TransferRequest> = []
   /** Number of peer checkpoints installed. */
   installed = 0
+  /** The replicas that have kept a copy of their history. */
+  readonly setAside: Array<ReplicaId> = []
   /** The recipient of each client request. */
   readonly asked: Array<ReplicaId> = []
   readonly dissents: Array<ClientOutput<Call> & { readonly _tag: "Dissent" }> = []
@@ -59,6 +61,8 @@ export class Seen {
         return
       case "Report":
         return this.#event(replica, output.event)
+      case "SetAside":
+        return void this.setAside.push(replica)
       case "Install":
         this.installed++
         return

@@ -162,6 +162,11 @@ export class ReplicaCheckpoints {
     return this.#persister?.putAside(seq)
   }
 
+  /** Copies the stored checkpoints to a file whose name adds `ending`. Throws on a disk error. */
+  copy(ending: string): void {
+    this.#persister?.copy(ending)
+  }
+
   /** Stops serving and fetching checkpoints. */
   stopTransfers(): void {
     this.#transfers.close()

@@ -427,16 +427,16 @@ export class ReplicaHost {
         return this.#parts.effects.abort(output.id)
       case "Journal":
         return requirePart(this.#parts.journal).write(output)
+      case "SetAside":
+        return this.#parts.setAside(output)
       case "Trim":
-        requirePart(this.#parts.journal).trim(output.below)
-        return this.#parts.checkpoints?.release(output.below)
+        return this.#trim(output.below)
       case "Recovered":
         return this.#markRecovered()
       case "Persist":
         return this.#persist(output)
       case "Compacted":
-        this.salvageFile.erase() // it names keys
-        return this.compaction.erase(output)
+        return this.#erase(output)
       case "Request":
         return requirePart(this.#parts.checkpoints).requestFromPeer(output.to, output.request)
       case "Stage":
@@ -464,6 +464,16 @@ export class ReplicaHost {
       case "Halt":
         return this.#halt(output.report)
     }
+  }
+
+  #trim(below: number): void {
+    requirePart(this.#parts.journal).trim(below)
+    this.#parts.checkpoints?.release(below)
+  }
+
+  #erase(output: ReplicaOutput & { readonly _tag: "Compacted" }): void {
+    this.salvageFile.erase() // it names keys
+    this.compaction.erase(output)
   }
 
   #persist({ changes, erased = [] }: ReplicaOutput & { readonly _tag: "Persist" }): void {
@@ -579,6 +589,7 @@ export class ReplicaHost {
    * rebuilt state.
    */
   #rejoin(report: HaltReport): void {
+    this.#parts.journal?.copy(`damaged-at-${Date.now()}`)
     // Write the markers first. After a crash midway, the replica must not restart as a voter with an empty
     // state.
     this.#disk?.markLost()

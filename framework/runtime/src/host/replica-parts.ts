@@ -26,6 +26,7 @@ import {
   type Checkpoint,
   OrphanedReplica,
   type ReplicaInput,
+  type ReplicaOutput,
   type ReplicaProtocol,
   type ReplicaStatus,
   type ReplicationMode,
@@ -59,6 +60,9 @@ import { StuckFile } from "../storage/stuck-file.ts"
 import { TrailFile } from "../storage/trail-file.ts"
 import type { OldCallers } from "./old-callers.ts"
 import type { Nursery } from "./partition-divider.ts"
+
+/** A copy of discarded records includes the checkpoint that they follow, unless that would stall a failover. */
+const SHARED_CHECKPOINT_BYTES_MAX = 64 * 1024 * 1024
 
 /** Everything needed to start one partition of a replica. */
 export interface ReplicaSetup {
@@ -170,6 +174,7 @@ export class ReplicaComponents {
           onBlocked: (error) =>
             onInput(error === undefined ? { _tag: "JournalResumed" } : { _tag: "JournalFailed", error }),
           onDamaged: () => setup.disk?.markLost(),
+          onCopied: (file) => onEvent({ event: "put-aside", partition, file }),
           onCut: (cut) => onEvent({ event: "journal-cut", partition, ...cut }),
         },
       )
@@ -262,6 +267,21 @@ export class ReplicaComponents {
       observer: this.#modeAndObservers.observer,
       ...(times && { stopwatch: times }),
       ...(ahead && { retainedFromMs: ahead.skipped.retainedFromMs }),
+    }
+  }
+
+  /** Keeps a copy of a history that is about to be discarded. Throws if the disk cannot take it. */
+  setAside({ name, discards }: ReplicaOutput & { readonly _tag: "SetAside" }): void {
+    const ending = `diverged-at-${name}`
+    try {
+      if (discards === "state" || (this.checkpoints?.bytes ?? 0) <= SHARED_CHECKPOINT_BYTES_MAX)
+        this.checkpoints?.copy(ending)
+      this.journal?.copy(ending)
+    } catch (cause) {
+      throw new Error(
+        `This replica must discard writes that its peers lack, and cannot keep a copy of them (${String(cause)}). Nothing was discarded. Free up space, or move the partition's files out of the data directory, and restart the replica.`,
+        { cause },
+      )
     }
   }
 

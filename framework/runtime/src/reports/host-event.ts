@@ -159,12 +159,12 @@ type GroupEvent =
    */
   | { readonly event: "trusted"; readonly partition: number }
   /**
-   * The checkpoint on the replica's disk was taken from a different log than the group's current log. The
-   * replica moved the checkpoint to `file`, and starts without a checkpoint.
+   * The replica keeps a checkpoint or a journal segment as `file`, until an operator deletes it. The file belongs
+   * to another log, is damaged, or has writes that the peers lack.
    */
   | { readonly event: "put-aside"; readonly partition: number; readonly file: string }
   /**
-   * The replica's checkpoint was corrupt and has been deleted. The replica starts from the first log entry.
+   * The replica's checkpoint was corrupt and has been put aside. The replica starts from the first log entry.
    */
   | { readonly event: "checkpoint-damaged"; readonly partition: number; readonly error: string }
   /**

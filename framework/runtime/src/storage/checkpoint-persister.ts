@@ -144,7 +144,7 @@ export class CheckpointPersister {
         )
       }
       this.#onEvent({ event: "checkpoint-damaged", partition: this.#partition, error: cause.message })
-      this.#store.recreate()
+      this.#recreate()
       return undefined
     }
   }
@@ -222,9 +222,19 @@ export class CheckpointPersister {
       return file
     } catch (cause) {
       if (!isSqliteError(cause) && !isFileSystemError(cause)) throw cause
-      this.#store.recreate()
+      this.#recreate()
       return undefined
     }
+  }
+
+  /** Copies the checkpoint database to a file whose name adds `ending`. Throws on a disk error. */
+  copy(ending: string): void {
+    while (this.#writing !== undefined) this.#write() // finish the open transaction first
+    this.#onEvent({ event: "put-aside", partition: this.#partition, file: this.#store.copy(ending) })
+  }
+
+  #recreate(): void {
+    this.#onEvent({ event: "put-aside", partition: this.#partition, file: this.#store.recreate() })
   }
 
   /** Reads the checkpoints on disk, without protecting them from deletion. */

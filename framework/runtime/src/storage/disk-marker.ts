@@ -14,6 +14,9 @@ import { fileStemOf } from "./file-names.ts"
  */
 type State = "empty" | "intact" | `lost-${string}`
 
+/** Follows the id if the replica has run before, and has found none of its files. */
+const ABSENT = "-absent"
+
 interface Disk extends ReplicaLocation {
   readonly logId: string
   readonly dataDir: string | undefined
@@ -66,8 +69,10 @@ export class DiskLossMarker {
     if (marker.#state === undefined && disk.dataDir !== undefined && hasJournal(disk.dataDir, disk))
       marker.#set("intact") // written by a version of Lockstep without markers
     if (marker.#state === undefined) {
-      marker.#isFirstStart = (await recordFirstReplicaStart(connection, disk, disk.replica)) && !disk.mustCopy
-      marker.#set(marker.#isFirstStart ? "empty" : `lost-${disk.lossId}`)
+      const start = await recordFirstReplicaStart(connection, disk, disk.replica)
+      const isAbsent = start === "later" && disk.dataDir !== undefined
+      marker.#isFirstStart = start === "first" && !disk.mustCopy
+      marker.#set(marker.#isFirstStart ? "empty" : `lost-${disk.lossId}${isAbsent ? ABSENT : ""}`)
     } else {
       // Record the start in case an earlier version of Lockstep did not. If the log is unavailable, the next start
       // retries.
@@ -82,7 +87,15 @@ export class DiskLossMarker {
   }
 
   get acceptsDataLoss(): boolean {
-    return this.#disk.acceptedLosses.some((id) => this.#state === `lost-${id}`)
+    return this.#disk.acceptedLosses.some((id) => id === this.#lossId)
+  }
+
+  get #lossId(): string | undefined {
+    return this.isLost ? this.#state?.slice("lost-".length).replace(ABSENT, "") : undefined
+  }
+
+  get #isAbsent(): boolean {
+    return this.#state?.endsWith(ABSENT) === true
   }
 
   /** Recovery instructions for operators, shown while the disk is marked as lost. */
@@ -91,12 +104,13 @@ export class DiskLossMarker {
       "Warning: acceptDataLoss can permanently lose acknowledged writes. A write survives only if a reachable replica still has a copy"
     if (this.acceptsDataLoss)
       return `acceptDataLoss is set, so this replica restores its data from the reachable replicas only, without waiting for the others. ${cost}`
-    const id = this.#state?.slice("lost-".length)
+    const id = this.#lossId
     const override =
       this.#disk.dataDir === undefined
         ? 'the dataDir option set. The replica then logs an id for this data loss. Restart the replica a second time with acceptDataLoss: ["<that id>"]'
         : `acceptDataLoss: ["${id}"] (LOCKSTEP_ACCEPT_DATA_LOSS=${id})`
-    return `Start the other replicas, so that this replica can copy their data. If the other replicas are permanently gone, restart this replica with ${override}. ${cost}`
+    const check = this.#isAbsent ? "Check that the volume of each replica is mounted. " : ""
+    return `${check}Start the other replicas, so that this replica can copy their data. If the other replicas or their disks are permanently gone, restart this replica with ${override}. ${cost}`
   }
 
   /**
@@ -106,12 +120,14 @@ export class DiskLossMarker {
   begin(found: {
     readonly journalFirst: number | undefined
     readonly hasCheckpoint: boolean
-  }): Pick<ReplicaOptions, "disk" | "acceptsDataLoss"> {
+  }): Pick<ReplicaOptions, "disk" | "acceptsDataLoss" | "needsIntactPeer"> {
     const { journalFirst, hasCheckpoint } = found
     this.#hasJournal = journalFirst !== undefined
     if (journalFirst === undefined ? this.#state === "intact" : journalFirst > 1 && !hasCheckpoint)
       this.markLost()
-    if (this.isLost) return { disk: "lost", acceptsDataLoss: this.acceptsDataLoss }
+    const { acceptsDataLoss } = this
+    if (this.isLost)
+      return { disk: "lost", acceptsDataLoss, needsIntactPeer: this.#isAbsent && !acceptsDataLoss }
     return { disk: this.#isFirstStart ? "first-start" : "intact" }
   }
 

@@ -1,6 +1,7 @@
 import {
   closeSync,
   constants,
+  copyFileSync,
   existsSync,
   mkdirSync,
   openSync,
@@ -13,7 +14,7 @@ import { type FileHandle, readFile, rm } from "node:fs/promises"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { invariant } from "@lockstep/core"
-import { swapInDataFilesForLogId } from "./set-aside.ts"
+import { createCopy, swapInDataFilesForLogId } from "./set-aside.ts"
 import { decodeSegmentHeader, encodeFrames, encodeSegmentHeader, framesOf, isTornWrite } from "./segment.ts"
 import { copySegmentTail, isCutFrom } from "./segment-cut.ts"
 import { openForDurableWrites, fsyncDirectory, fsyncPath, writeDurably } from "./synced.ts"
@@ -50,6 +51,8 @@ export interface JournalListener {
    * called if the discarded data is only an unfinished last write.
    */
   onDamaged?(): void
+  /** Called with the path of each copy of a segment. */
+  onCopied?(file: string): void
   /**
    * Called with the error message when journal writes start to fail. Called with undefined when writes
    * succeed again.
@@ -63,7 +66,7 @@ export interface JournalListener {
  */
 export type ReplicaJournal = Pick<
   Journal,
-  "first" | "records" | "write" | "trim" | "eraseBefore" | "reset" | "close"
+  "first" | "records" | "write" | "trim" | "eraseBefore" | "copy" | "reset" | "close"
 >
 
 /**
@@ -172,6 +175,18 @@ export class Journal {
     return this.#erasure.done.promise
   }
 
+  /** Copies each segment to a file whose name adds `ending`. Throws on a disk error. */
+  copy(ending: string): void {
+    if (this.#resetsDone < this.#resets) return
+    for (const { file } of this.#files())
+      try {
+        const copy = createCopy(`${file}.${ending}`, (unfinished) => copyFileSync(file, unfinished))
+        this.#listener.onCopied?.(copy)
+      } catch (cause) {
+        if (existsSync(file)) throw cause // otherwise a trim has just deleted it
+      }
+  }
+
   /**
    * Empties the journal. The reset is durable on return. Pending writes are dropped without notification.
    * Throws on a disk error.
@@ -260,13 +275,19 @@ export class Journal {
     }
     const segments: Array<Segment> = []
     let cutBytes = 0
+    let isDamaged = false
+    const onDamaged = (): void => {
+      this.#listener.onDamaged?.()
+      if (!isDamaged) this.copy(`damaged-at-${Date.now()}`)
+      isDamaged = true
+    }
     for (const { first, file } of files) {
       const bytes = readFileSync(file)
       const header = decodeSegmentHeader(bytes)
       const last = segments.at(-1)
       const follows = last === undefined || (header?.first === last.end && header.chain === last.chain)
       if (cutBytes > 0 || header === undefined || header.first !== first || !follows) {
-        if (bytes.length > 0) this.#listener.onDamaged?.()
+        if (bytes.length > 0) onDamaged()
         cutBytes += bytes.length
         rmSync(file)
         continue
@@ -276,7 +297,7 @@ export class Journal {
         [end, bytesWhole, chain] = [frame.position + 1, frame.end, frame.chain]
       segments.push({ file, first, end, bytes: bytesWhole, chain })
       cutBytes += bytes.length - bytesWhole
-      if (!isTornWrite(bytes.subarray(bytesWhole), { position: end, chain })) this.#listener.onDamaged?.()
+      if (!isTornWrite(bytes.subarray(bytesWhole), { position: end, chain })) onDamaged()
       if (cutBytes > 0) truncateSync(file, bytesWhole)
     }
     if (cutBytes > 0) {

@@ -1,5 +1,6 @@
-import { readdirSync, renameSync } from "node:fs"
-import { join } from "node:path"
+import { existsSync, readdirSync, renameSync, rmSync } from "node:fs"
+import { dirname, join } from "node:path"
+import { fsyncPath } from "./synced.ts"
 
 /**
  * A file and the id of the log that the file belongs to. `logId` is undefined if the id cannot be read from
@@ -34,3 +35,22 @@ export function swapInDataFilesForLogId(
 }
 
 const ASIDE_SUFFIX = ".of-"
+
+/**
+ * Creates the file `copy` atomically with `write`, and returns its path. An existing copy is therefore complete, and
+ * stays unchanged. Throws on a disk error, and leaves no partial file.
+ */
+export function createCopy(copy: string, write: (unfinished: string) => void): string {
+  if (existsSync(copy)) return copy
+  const unfinished = `${copy}.new`
+  rmSync(unfinished, { force: true })
+  try {
+    write(unfinished)
+    fsyncPath(unfinished)
+    renameSync(unfinished, copy)
+  } finally {
+    rmSync(unfinished, { force: true })
+  }
+  fsyncPath(dirname(copy))
+  return copy
+}

@@ -19,6 +19,7 @@ import {
   keepFromSql,
   PreparedStatements,
 } from "./statements.ts"
+import { createCopy } from "./set-aside.ts"
 import { StoredCheckpoints } from "./stored-checkpoints.ts"
 import { fsyncPath } from "./synced.ts"
 import { once } from "node:events"
@@ -275,25 +276,9 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     this.#changed.clear()
   }
 
-  /**
-   * Copies the database to a file in the same directory, and returns the path of the copy. The copy's name is
-   * the database's file name with the suffix `ending`. An existing copy is left unchanged: copies are created
-   * atomically, so an existing copy is complete. Throws on a disk error, and leaves no partial file.
-   */
+  /** Copies the database to a file whose name adds `ending`, and returns its path. Throws on a disk error. */
   copy(ending: string): string {
-    const file = `${this.#file}.${ending}`
-    if (existsSync(file)) return file
-    const unfinished = `${file}.new`
-    rmSync(unfinished, { force: true })
-    try {
-      this.#database.prepare("VACUUM INTO ?").run(unfinished)
-      fsyncPath(unfinished)
-      renameSync(unfinished, file)
-    } finally {
-      rmSync(unfinished, { force: true })
-    }
-    fsyncPath(dirname(this.#file))
-    return file
+    return createCopy(`${this.#file}.${ending}`, (copy) => this.#database.prepare("VACUUM INTO ?").run(copy))
   }
 
   /**
@@ -330,11 +315,15 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     return `${this.#file}.compacted`
   }
 
-  /** Replaces an unreadable or untrusted database file with an empty one. */
-  recreate(): void {
+  /** Replaces an unreadable or untrusted database file with an empty one, and returns the new path of the old one. */
+  recreate(): string {
     this.close()
+    const aside = `${this.#file}.damaged-at-${Date.now()}`
+    for (const ending of ["", "-wal"])
+      if (existsSync(this.#file + ending)) renameSync(this.#file + ending, aside + ending)
     removeDatabase(this.#file)
     this.#open()
+    return aside
   }
 
   /** Deletes all checkpoints, and all rows that were fetched from peers but not yet installed. */

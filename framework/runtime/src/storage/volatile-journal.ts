@@ -21,6 +21,8 @@ export class VolatileJournal implements ReplicaJournal {
     this.#last = write
   }
 
+  copy(): void {}
+
   trim(): void {}
 
   async eraseBefore(): Promise<void> {}

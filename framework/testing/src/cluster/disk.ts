@@ -58,6 +58,8 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
    */
   state: DiskState = "first-start"
   #backupState: DiskState = "lost"
+  /** Whether an empty folder has taken the place of the disk. */
+  isUnmounted = false
   isFull = false
   /** Extra latency of each sync. */
   slowMs = 0
@@ -279,8 +281,16 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     this.journal.backUp()
   }
 
+  /** Hides the disk's contents until `rollBack`. The replica must be down. */
+  unmount(): void {
+    this.backUp()
+    this.wipe()
+    this.isUnmounted = true
+  }
+
   /** Restores the backup. The replica must be down. */
   rollBack(): void {
+    this.isUnmounted = false
     this.#checkpoints = this.#backup.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
     this.state = this.#backupState
     Object.assign(this, this.#backupStuck)

@@ -149,6 +149,7 @@ export class SimulatedReplica {
       callers: "unrestricted",
       shelf: disk,
       disk: state,
+      needsIntactPeer: disk.isUnmounted && state === "lost",
       ...hooks.onStart(from?.restore?.header),
       staged: mode.storage === "copies" ? disk.held : disk.stage.digests(),
       ...from,
@@ -258,6 +259,7 @@ export class SimulatedReplica {
         return this.#runEffect(output)
       case "AbortEffect":
         return this.#options.effects.abort(output.id)
+      case "SetAside": // only an operator reads the copy
       case "Compacted": // no simulated operator waits for this
         return
       case "Continue":
@@ -285,8 +287,7 @@ export class SimulatedReplica {
       case "Reattach":
         return output.complaint === undefined ? this.#reattach() : this.#complain(output.complaint)
       case "Trusted":
-        this.#options.disk.probation = "passed" // approximation of the production marker
-        return
+        return void (this.#options.disk.probation = "passed") // approximation of the production marker
       case "Rejoin":
         return this.#rejoin(output.report)
       case "Halt":

@@ -5,6 +5,7 @@ import { primaryBackupMode } from "./primary-backup/mode.ts"
 import { primaryBackupMovesMode } from "./primary-backup/moves.ts"
 import { primaryBackupSplitsMode } from "./primary-backup/splits/mode.ts"
 import type { Scenario, ScenarioConstraints } from "../scenario/scenario.ts"
+import { withUnmountedDisks } from "../scenario/unmounted-disks.ts"
 import { linkedGroupsMode } from "./state-machine/linked/mode.ts"
 import { stateMachineMode } from "./state-machine/mode.ts"
 import { movesMode } from "./state-machine/moves.ts"
@@ -46,5 +47,8 @@ export function simulatedModeOf(kind: string): SimulatedMode {
  * and in combination with others.
  */
 export function generateScenario(seed: number, limits: ScenarioConstraints = {}): Scenario {
-  return simulatedModeOf(limits.mode ?? SIMULATED_MODES[0].kind).generate(seed, limits)
+  const mode = simulatedModeOf(limits.mode ?? SIMULATED_MODES[0].kind)
+  if (limits.unmounted !== true) return mode.generate(seed, limits)
+  const scenario = mode.generate(seed, { ...limits, purpose: "survive" })
+  return withUnmountedDisks(scenario, mode.replication(scenario).replicas)
 }

@@ -108,6 +108,8 @@ export interface ScenarioConstraints {
   readonly rateLimited?: boolean
   /** If true, some calls never end, and replicas give up on others wrongly. Only the state machine supports this. */
   readonly stuckCalls?: boolean
+  /** If true, replicas start on empty folders, and later get their disks back. Only the four modes support this. */
+  readonly unmounted?: boolean
   /**
    * The replication options that the simulated class declares, such as quorum sizes. The scenario uses these
    * options instead of randomly generated ones.

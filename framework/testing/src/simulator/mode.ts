@@ -103,6 +103,8 @@ export interface ModeSpecificRunHooks {
    * faults that do their damage some time after they start, such as a disk rollback.
    */
   allowsFault(kind: string, replica: number): boolean
+  /** Called before an empty folder replaces this replica's disk. */
+  onUnmount?(replica: number): void
   /** Returns whether an operator may make this replica a voter. Default: true. */
   mayVote?(replica: number): boolean
   /** Returns whether the group can continue without this replica and its data. Default: true. */

@@ -1,6 +1,7 @@
 import { stopGracefully } from "../cluster/graceful-stop.ts"
 import type { SimulatedDisk } from "../cluster/disk.ts"
 import { type Fault, LOG_AND_CLIENT_FAULTS } from "../scenario/faults.ts"
+import { REMOUNT_MS, UNMOUNTED_FAULT } from "../scenario/unmounted-disks.ts"
 import type { ApplyFault, ModeSpecificRunHooks } from "./mode.ts"
 import type { Random } from "../scheduler/random.ts"
 import type { SimulatedReplica } from "../cluster/replica.ts"
@@ -73,10 +74,32 @@ export class Nemesis {
 
   #begin(fault: Fault, end: OnFaultEnd): void {
     const { replicas, disks } = this.#world
+    if (fault.kind === UNMOUNTED_FAULT) return this.#unmount(fault, end)
     if (fault.kind === "log-slow" || LOG_AND_CLIENT_FAULTS.some((kind) => kind === fault.kind))
       return this.#injectLogOrClientFault(fault, end)
     const [replica, disk] = [replicas[fault.target], disks[fault.target]]
     if (replica !== undefined && disk !== undefined) this.#injectReplicaFault(fault, { replica, disk }, end)
+  }
+
+  /** Restarts all replicas, some on empty folders. Those get their disks back in a rolling restart. */
+  #unmount({ amount }: Fault, end: OnFaultEnd): void {
+    const { replicas, disks, schedule } = this.#world
+    for (const [turn, [index, replica]] of this.#random.shuffle([...replicas.entries()]).entries()) {
+      replica.crash()
+      const start = (): void =>
+        schedule.after(this.#random.integer(300, 900), `${replica.replica} starts`, () => replica.start())
+      start()
+      const disk = disks[index]
+      if (turn >= amount || disk === undefined) continue
+      this.#mode.onUnmount?.(index)
+      disk.unmount()
+      const onStopped = (): void => {
+        disk.rollBack()
+        start()
+      }
+      const remount = (): void => stopGracefully(replica, { schedule, killAfterMs: Infinity, onStopped })
+      end(() => schedule.after(turn * REMOUNT_MS, `${replica.replica} gets its disk back`, remount))
+    }
   }
 
   #injectReplicaFault(

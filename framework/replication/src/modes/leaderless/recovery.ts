@@ -67,6 +67,11 @@ export class ReplicaRecovery {
       this.#waitReason = `this replica's disk may have lost acknowledged writes. The replica is waiting to recover the data from ${awaited.join(", ")}`
       return
     }
+    if (state.options.needsIntactPeer === true && !this.#hasIntactPeers) {
+      this.#waitReason =
+        "this replica's data directory is empty, and for some of its actors no other owner has its data either"
+      return
+    }
     this.#isSyncing = true
     state.store.whenSynced(() => {
       invariant(!state.isReady, "a replica that lost its disk must finish recovery before reporting ready")
@@ -98,6 +103,17 @@ export class ReplicaRecovery {
     })
     const needed = new Set([...(needsAll ? voters : []), ...former])
     return [...needed].filter((peer) => peer !== replica && !this.#compared.has(peer))
+  }
+
+  /** Whether each of this replica's ranges has a present or former owner that was ready when it was compared. */
+  get #hasIntactPeers(): boolean {
+    const [state, ready] = [this.#state, this.#ready]
+    const { placement } = state
+    return ALL_RANGES.filter((range) => state.owns(range)).every((range) =>
+      [...placement.ring.route(range).owners, ...placement.formerOwners(range)].some((owner) =>
+        ready.has(owner),
+      ),
+    )
   }
 
   #checkFilled(): void {

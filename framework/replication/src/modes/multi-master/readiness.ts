@@ -28,6 +28,7 @@ export class ReplicaReadinessTracker {
   readonly #store: ReplicaStore
   #role: ReplicaRole = "unlisted"
   #isRecovered: boolean
+  #needsIntactPeer: boolean
   #hasCaughtUp: boolean
   #startedAtMs: number | undefined
 
@@ -37,12 +38,18 @@ export class ReplicaReadinessTracker {
     this.#peers = peers
     this.#store = store
     this.#isRecovered = disk === "intact" || (disk === "first-start" && roster.epoch === 1)
+    this.#needsIntactPeer = options.needsIntactPeer === true
     this.#hasCaughtUp = peers.members.length === 0
     this.updateRoster(roster)
   }
 
   get role(): ReplicaRole {
     return this.#role
+  }
+
+  /** While this is true, the replica confirms no peer's process, so that no peer recovers from its empty folder. */
+  get needsIntactPeer(): boolean {
+    return this.#needsIntactPeer
   }
 
   get isRecovered(): boolean {
@@ -85,7 +92,9 @@ export class ReplicaReadinessTracker {
 
   update(nowMs: number): void {
     const waitedMs = nowMs - (this.#startedAtMs ??= nowMs)
+    this.#needsIntactPeer &&= this.#peers.voters.every((voter) => this.#peers.baselineOf(voter) === undefined)
     if (!this.#isRecovered && this.#role === "voter") {
+      if (this.#needsIntactPeer) return
       const skipsSilent = this.#options.acceptsDataLoss === true && waitedMs >= PEER_TIMEOUT_MS
       this.#isRecovered = this.#awaited().every(
         (peer) => skipsSilent && !this.#peers.isReachable(peer, nowMs),

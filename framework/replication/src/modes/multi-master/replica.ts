@@ -461,7 +461,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
     this.#seenSentAtMs = this.#state.nowMs
     this.#syncedAtLastSeen = this.#store.synced
     const [run, seen] = [this.#identity.run, this.#store.durable]
-    const heard = new Map(this.#peers.heard).set(
+    const heard = new Map(this.#readiness.needsIntactPeer ? [] : this.#peers.heard).set(
       this.#options.replica,
       `${VALUES_MARK}${this.#state.capabilities.claim}`,
     )

@@ -17,7 +17,7 @@ import {
   hasOnlyQueries,
   prepareBatchForExecution,
 } from "../../replica/prepared-batch.ts"
-import { PRIMARY_BACKUP_ENTRIES } from "./term-entry.ts"
+import { PRIMARY_BACKUP_ENTRIES, type PrimaryElectionCandidacy } from "./term-entry.ts"
 
 /**
  * Interval at which a backup repeats its progress report to the primary. During an election, the backup
@@ -61,6 +61,8 @@ export class Backup {
    * that the replica had read. A later renewal in the log cancels the promise.
    */
   #promise: { readonly term: number; readonly after: number } | undefined
+  /** Whether an election has counted this replica without the records that it has now. */
+  #hasStoodWithoutDisk = false
   #lastShipAtMs: number
   /**
    * The time from which this replica measures how long the group has been without a primary. Normally this is
@@ -113,21 +115,21 @@ export class Backup {
   }
 
   /**
-   * Whether this replica was an asynchronous primary without an in-sync backup, and its disk has since lost
-   * acknowledged writes. It would win the election, and erase them on the other replicas too. Inherited records count,
-   * because an earlier primary may have acknowledged them.
+   * Whether the log lists an earlier process of this replica as in sync, and the disk is not the one that it had.
+   * The folder may be empty or outdated, as when a volume is not mounted. Merely lagging does not count.
    */
   get hasLostWrites(): boolean {
-    const { terms, store, identity, options } = this.#state
+    const { terms, store, identity, options, rules } = this.#state
     const { primary, inSync, committed, start } = terms.current
-    return (
-      options.shelf !== undefined &&
+    if (options.shelf === undefined || !this.#isListed || terms.isInSync(identity)) return false
+    const { first, last } = store.history
+    // A checkpoint alone proves nothing: an empty folder gets one from a peer, a backup or a split.
+    if (first > last && last < committed) return true
+    if (rules.replication !== "asynchronous") return false
+    const wasAlone =
       terms.roster.voters.some((voter) => voter !== identity.replica) &&
-      [primary, ...inSync].every((other) => other?.replica === identity.replica) &&
-      !terms.isInSync(identity) &&
-      store.history.last < Math.max(committed, start) &&
-      this.#allowsUncleanElection
-    )
+      [primary, ...inSync].every((other) => other?.replica === identity.replica)
+    return last < start || (wasAlone && last < committed && this.#allowsUncleanElection)
   }
 
   /** Returns undefined if this replica may stand for election by itself. */
@@ -138,6 +140,14 @@ export class Backup {
     const { last: position, lastTerm } = store.history
     const lossWindow = Math.max(0, horizon - position)
     return { candidate: identity, term: term + 1, after: number, lastTerm, position, lossWindow }
+  }
+
+  /** Handles a candidacy that has counted. */
+  handleCandidacy({ candidate, term, position }: PrimaryElectionCandidacy): void {
+    const { identity, store } = this.#state
+    const { last, lastTerm } = store.history
+    if (candidate.replica === identity.replica && lastTerm < term && position < last)
+      this.#hasStoodWithoutDisk = true
   }
 
   /** Handles an election or a lease renewal read from the log. */
@@ -170,6 +180,7 @@ export class Backup {
       const isLost = agreed === undefined || agreed < store.committed
       if (isLost) return { from, checkpoint: ship.checkpoint }
       this.#truncate(agreed)
+      this.#hasStoodWithoutDisk = false
       this.#aligned = { term, primary: from }
       this.#sendAcknowledgement()
     }
@@ -263,10 +274,23 @@ export class Backup {
 
   /** A removed replica also stands until a primary drops it from the in-sync set: it may hold writes that others lack. */
   get #mayStand(): boolean {
-    const { terms, identity, store, options } = this.#state
+    const { terms, identity, store, options, rules } = this.#state
     // The child of a split has no state until it has derived or fetched a checkpoint.
     if (options.partition >= store.storedSplit.tracker.partitions) return false
-    return terms.current.inSync.some(({ replica }) => replica === identity.replica) && !this.hasLostWrites
+    if (rules.replication !== "asynchronous" || !this.hasLostWrites) return this.#isListed
+    // Any candidate can win an asynchronous election. This one may only complete the tally for a candidate with
+    // history, and must not replace the candidacy of its own earlier process.
+    const { candidacies } = terms
+    return (
+      candidacies.some(({ position }) => position > 0) &&
+      candidacies.every(({ candidate }) => candidate.replica !== identity.replica)
+    )
+  }
+
+  /** Whether the in-sync set has any process of this replica. */
+  get #isListed(): boolean {
+    const { terms, identity } = this.#state
+    return terms.current.inSync.some(({ replica }) => replica === identity.replica)
   }
 
   /** A replica of an earlier version would skip the operator's entry, and could elect itself in the same term. */
@@ -355,9 +379,11 @@ export class Backup {
   }
 
   #truncate(position: number): void {
-    const { store, emit } = this.#state
+    const { store, rules, emit } = this.#state
     const { last } = store.history
     if (position >= last) return
+    const mayBeAcknowledged = rules.replication === "asynchronous" || this.#hasStoodWithoutDisk
+    if (mayBeAcknowledged && position < store.durable) emit(store.setAside("records"))
     this.#state.truncated += last - position
     emit(store.truncate(position))
   }

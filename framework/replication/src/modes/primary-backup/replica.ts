@@ -2,6 +2,7 @@ import { type Entry, Malformed, OPERATOR_SOURCE, ReplicaId, StateTree, unlessMal
 import { decode } from "@lockstep/core/codec"
 import { CheckpointDownload } from "../../storage/checkpoint-download.ts"
 import { actorRowId } from "../../storage/row.ts"
+import type { StagedCheckpoint } from "../../protocol/checkpoint.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
 import type { LogConnectedInput } from "../../protocol/log.ts"
 import type {
@@ -52,7 +53,7 @@ const IDLE_MS = 100
 const NEEDS_MESSAGING =
   "the group has used messages, timers or events, but no class of this build has `messaging: true`. No data was changed. Start this replica with a build that has such a class"
 const LOST_WRITES =
-  "its disk lacks writes that it acknowledged as the only in-sync replica. Start it on the disk that it had, or run lockstep apply --accept-loss, which elects the most advanced replica"
+  "its disk lacks writes that the group has acknowledged, and no primary supplies them. Check that its volume is mounted, and start all replicas on the disks that they had. If those are gone"
 
 /**
  * The replica-side protocol of the primary-backup mode for one partition. The replica acts as either the
@@ -79,6 +80,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   /** The last entry that was already in the log when this replica started. */
   #replayUntil: number | undefined
   #malformed = 0
+  #hasReportedLostWrites = false
   #reportedAtMs = Number.NEGATIVE_INFINITY
   readonly #settingMismatches: ModeOptionMismatchTracker
 
@@ -121,12 +123,12 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     const isCurrent =
       this.#isCaughtUp && this.#running._tag === "Following" && this.#logCursor.waitReason === undefined
     const backup = isCurrent && halted === undefined && this.#role instanceof Backup ? this.#role : undefined
-    const hasLostWrites = backup?.hasLostWrites === true
+    const lostWrites = backup && this.#describeLostWrites(backup)
     return {
       applied,
       chain,
       from: Math.max(1, applied),
-      caughtUp: isCurrent && !hasLostWrites,
+      caughtUp: isCurrent && lostWrites === undefined,
       halted,
       actors,
       resident: actors,
@@ -139,7 +141,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       onProbation: this.#options.probation === "open",
       probation: this.#options.probation,
       schema: supportedSchemaOf(this.#state),
-      waits: hasLostWrites ? LOST_WRITES : (this.#running.finder?.waitReason ?? this.#logCursor.waitReason),
+      waits: lostWrites ?? this.#running.finder?.waitReason ?? this.#logCursor.waitReason,
       repeated: 0,
       malformed: this.#malformed,
       term: termStatus(this.#state, this.#role, backup?.offer),
@@ -153,6 +155,13 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       journaled: () => this.#store.journaledActors(),
       stateDigest: () => this.#store.digest(),
     }
+  }
+
+  #describeLostWrites({ hasLostWrites, isFollowingPrimary }: Backup): string | undefined {
+    if (!hasLostWrites || isFollowingPrimary) return undefined
+    return this.#state.rules.replication === "asynchronous"
+      ? `${LOST_WRITES}, run lockstep apply --accept-loss, which elects the most advanced replica`
+      : `${LOST_WRITES}, restore a backup`
   }
 
   /** The current phase, or the last one before the replica ended. */
@@ -296,6 +305,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     if (this.#state.nowMs - this.#reportedAtMs < REPORT_MS) return
     this.#reportedAtMs = this.#state.nowMs
     this.#state.emit({ _tag: "SendToPeer", bytes: encodeStatusReportForPeers(this.#state) })
+    const detail = this.#isCaughtUp && this.#role instanceof Backup && this.#describeLostWrites(this.#role)
+    if (!detail || this.#hasReportedLostWrites) return
+    this.#hasReportedLostWrites = true
+    this.#state.emit({ _tag: "Report", event: { event: "waits", detail } })
   }
 
   /**
@@ -330,6 +343,8 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       const role = rosterRoleOf(this.#state)
       this.#state.emit({ _tag: "Report", event: { event: "membership", ...envelope.roster, role } })
     }
+    if (envelope._tag === "Candidacy" && change !== "nothing" && this.#role instanceof Backup)
+      this.#role.handleCandidacy(envelope)
     if (change !== "elected" && change !== "renewed") return
     const byOffers = before.term === 0 ? "first" : "failover"
     const cause = envelope._tag === "Renewal" ? "hand-over" : byOffers
@@ -499,9 +514,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
    */
   #installEmptyCheckpoint(): void {
     const nothing = { position: 0, spans: [], log: this.#logCursor.position, root: new StateTree().root() }
-    const checkpoint = { seq: 0, header: encodeSnapshot(nothing, this.#terms), buckets: new Map() }
-    this.#enter({ _tag: "Replaced", last: this.#running })
-    this.#state.emit({ _tag: "Install", checkpoint })
+    this.#install({ seq: 0, header: encodeSnapshot(nothing, this.#terms), buckets: new Map() })
   }
 
   #handleFetchReply(input: ReplicaInput & { readonly _tag: "Answer" }): void {
@@ -511,7 +524,12 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     if (outputs === "gone") return this.#enter(phaseWithoutDownload(finder))
     this.#state.emit(...outputs)
     const checkpoint = download.complete
-    if (checkpoint === undefined) return
+    if (checkpoint !== undefined) this.#install(checkpoint)
+  }
+
+  #install(checkpoint: StagedCheckpoint): void {
+    const shared = this.#store.history.commonPrefixWith(decodeSnapshot(checkpoint.header).spans) ?? 0
+    if (shared < this.#store.durable) this.#state.emit(this.#store.setAside("state"))
     this.#enter({ _tag: "Replaced", last: this.#running })
     this.#state.emit({ _tag: "Install", checkpoint })
   }

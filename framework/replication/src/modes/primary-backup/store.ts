@@ -212,6 +212,13 @@ export class ReplicaStore {
     return this.#journal(position + 1, [])
   }
 
+  /** Returns an instruction for the I/O layer to keep a copy of the present history. */
+  setAside(discards: "records" | "state"): ReplicaOutput {
+    const { last: position, lastTerm } = this.#history
+    const id = digest(`${this.#options.logId} ${lastTerm}`).slice(0, 8)
+    return { _tag: "SetAside", name: `${position}-${id}`, discards }
+  }
+
   journaled(write: number): void {
     const done = this.#writes.filter((other) => other.write <= write)
     this.#writes = this.#writes.slice(done.length)

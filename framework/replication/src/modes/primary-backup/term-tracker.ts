@@ -141,6 +141,11 @@ export class TermTracker {
     return this.#roster
   }
 
+  /** The candidacies that count in the current election. */
+  get candidacies(): ReadonlyArray<PrimaryElectionCandidacy> {
+    return this.#current.inSync.flatMap(({ replica }) => this.#candidacies.get(replica) ?? [])
+  }
+
   /** Whether the log shows that the given replica process is standing in the current election. */
   isCandidate(identity: Incarnation): boolean {
     const candidacy = this.#candidacies.get(identity.replica)
@@ -333,10 +338,9 @@ export class TermTracker {
     const winner = this.#winner(timeNs)
     if (winner === undefined) return false
     const { lastTerm, position } = winner
-    const { term, primary, horizon, inSync, committed, leaseEndNs } = this.#current
+    const { term, primary, horizon, committed, leaseEndNs } = this.#current
     invariant(term === 0 || timeNs >= leaseEndNs, "no election ends during a primary's lease")
-    const heirs = inSync
-      .flatMap(({ replica }) => this.#candidacies.get(replica) ?? [])
+    const heirs = this.candidacies
       .filter((other) => other.lastTerm === lastTerm && other.position === position)
       .map((other) => other.candidate)
     const isLossy = this.#rules.replication === "asynchronous"
@@ -359,7 +363,7 @@ export class TermTracker {
    */
   #winner(timeNs: bigint): PrimaryElectionCandidacy | undefined {
     const { inSync, acknowledgements, committed } = this.#current
-    const candidacies = inSync.flatMap(({ replica }) => this.#candidacies.get(replica) ?? [])
+    const { candidacies } = this
     const allAreCandidates = candidacies.length === inSync.length
     const eligible = allAreCandidates
       ? candidacies

@@ -20,6 +20,7 @@ import {
   type CrdtModel,
   type CrdtWorkloadQueryResult,
 } from "../../crdt/write-ops.ts"
+import { hasUnmountedDisks } from "../../scenario/unmounted-disks.ts"
 import type { MultiMasterRun } from "./run.ts"
 import { ALL_CRDT_WORKLOADS } from "../../crdt/workloads.ts"
 
@@ -190,7 +191,7 @@ function lostWrites(
     const report = returned(output)
     if (!isCrdtWorkloadCommandResult(report) || last.get(call.key)?.saw.includes(report.deed) !== false)
       return []
-    if (!journals.lostEverywhere.has(report.deed))
+    if (!journals.lostEverywhere.has(report.deed) || hasUnmountedDisks(world.scenario))
       return [`call ${id} (${report.act} ${report.of}) was acknowledged but is missing from the final state`]
     findings.excuse("write lost with the only replica that stored it")
     return []

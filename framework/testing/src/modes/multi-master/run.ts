@@ -197,6 +197,10 @@ export class MultiMasterRun implements ModeSpecificRunHooks {
     else this.journals.onDiskLoss(fault.target)
   }
 
+  onUnmount(replica: number): void {
+    this.journals.onDiskLoss(replica)
+  }
+
   allowsFault(): boolean {
     return true
   }

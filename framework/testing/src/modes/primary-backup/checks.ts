@@ -24,6 +24,7 @@ import { executedCommandsOfJournalRecord, type ReplayResult, replayHistory } fro
 import type { PrimaryBackupRun } from "./run.ts"
 import { clockErrorBounds, type PrimaryBackupScenario } from "./scenario.ts"
 import { canSessionLimitsEvictResults } from "../../scenario/session-limits.ts"
+import { hasUnmountedDisks } from "../../scenario/unmounted-disks.ts"
 import { checkTail } from "../../checkers/tail.ts"
 import { definitionsOf } from "../../workloads/workload.ts"
 
@@ -146,6 +147,11 @@ function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
     return []
   }
   const lost = lostCalls(records, final.executions)
+  if (hasUnmountedDisks(scenario))
+    findings.report(
+      "a start on empty folders loses no write",
+      lost.map(({ id }) => `the result of ${id} is lost`),
+    )
   const kept = records.filter((record) => !lost.includes(record))
   const commands = kept.filter(({ reads }) => reads === undefined)
   const queries = kept.filter(({ reads }) => reads !== undefined)

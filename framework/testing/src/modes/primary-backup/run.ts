@@ -7,6 +7,7 @@ import { DRAIN_TIMEOUT_MS } from "../../cluster/graceful-stop.ts"
 import type { SimulatedDisk } from "../../cluster/disk.ts"
 import { SimulatedExecutor } from "../../cluster/executor.ts"
 import { DISK_LOSS_FAULTS } from "../../scenario/faults.ts"
+import { hasUnmountedDisks } from "../../scenario/unmounted-disks.ts"
 import type { ApplyFault, ModeSpecificRunHooks } from "../../simulator/mode.ts"
 import { Random } from "../../scheduler/random.ts"
 import type { SimulatedReplicaHooks } from "../../cluster/replica-environment.ts"
@@ -78,7 +79,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
     const { scenario, log, genesis } = world
     const { setting, events } = scenario
     this.succession = new TermObserver({ log, setting, genesis, rosters: () => world.operator.proposed })
-    const hasDiskLoss = events.some(({ kind }) => DISK_LOSS_FAULTS.has(kind))
+    const hasDiskLoss = events.some(({ kind }) => DISK_LOSS_FAULTS.has(kind)) || hasUnmountedDisks(scenario)
     const diskOf = (name: string): SimulatedDisk | undefined =>
       world.disks[world.replicas.findIndex(({ replica }) => replica === name)]
     this.durability = hasDiskLoss ? undefined : new DurabilityChecker(setting, diskOf)
@@ -167,7 +168,8 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
   }
 
   schedule(): void {
-    if (this.world.scenario.setting.replication === "asynchronous")
+    const { scenario } = this.world
+    if (scenario.setting.replication === "asynchronous" && !hasUnmountedDisks(scenario))
       scheduleUncleanElections(this.world, () => this.survivors())
   }
 

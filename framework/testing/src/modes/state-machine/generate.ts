@@ -76,6 +76,7 @@ export function generateStateMachineScenario(
     sparesFromMs: 0,
     changes: [],
   }
+  if (limits.unmounted === true) return { ...scenario, liars: [] }
   return withOperations(scenario, replicas, limits)
 }
 

@@ -1,0 +1,87 @@
+import { ReplicaId } from "@lockstep/core"
+import { primaryBackup } from "@lockstep/replication"
+import { describe, expect, it } from "vitest"
+import { Cluster } from "../../harness/cluster.ts"
+
+const [r0, r1, r2] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2")]
+
+/** Returns a group whose primary is r0, and whose counter is 5. */
+function startGroup(replication: "asynchronous" | "semi-synchronous"): Cluster {
+  const group = new Cluster(primaryBackup({ replication }), { checkpointEveryBatches: 1000 })
+  group.advance(1000)
+  group.call("add", "a", 5)
+  group.advance(1000)
+  expect(group.primary).toBe(r0)
+  return group
+}
+
+/** Restarts a replica on an empty folder. Returns a function that restarts it on its disk. */
+function unmount(group: Cluster, name: ReplicaId): () => void {
+  const node = group.node(name)
+  const { disk } = node
+  node.lose()
+  group.restart(name)
+  return () => {
+    node.disk = disk
+    group.start(name)
+    group.advance(4000)
+  }
+}
+
+function read(group: Cluster): unknown {
+  const call = group.call("get", "a")
+  group.advance(2000)
+  return call
+}
+
+const FIVE = { outcome: { _tag: "Returned", value: 5 } }
+
+describe.each(["asynchronous", "semi-synchronous"] as const)("a group that is %s", (replication) => {
+  it("waits on empty folders, says why, and serves once one disk is back", () => {
+    const group = startGroup(replication)
+    const [, , remount] = group.names.map((name) => unmount(group, name))
+    group.advance(5000)
+    expect(group.replica(r1).status).toMatchObject({ caughtUp: false, term: { term: 1 } })
+    expect(group.seen.waits.filter(({ detail }) => detail.includes("volume is mounted"))).toHaveLength(3)
+    remount?.()
+    expect([group.primary, read(group), group.seen.setAside]).toEqual([r2, FIVE, []])
+  })
+
+  it("sets aside a write that only unmounted disks had during an election", () => {
+    const group = startGroup(replication)
+    group.stop(r2)
+    expect(group.call("add", "a", 1)).toMatchObject({ outcome: { value: 6 } })
+    const remounts = [r0, r1].map((name) => unmount(group, name))
+    group.start(r2)
+    group.advance(4000)
+    for (const remount of remounts) remount()
+    expect([read(group), group.seen.setAside]).toEqual([FIVE, [r0, r1]])
+  })
+})
+
+it("does not let an empty replica replace its own candidacy with history", () => {
+  const group = startGroup("asynchronous")
+  group.stop(r2)
+  unmount(group, r1)
+  group.start(r0)
+  group.advance(3000)
+  const remount = unmount(group, r0)
+  group.advance(3000)
+  unmount(group, r2)
+  group.advance(5000)
+  expect(group.term()?.position).toBeGreaterThan(0)
+  remount()
+  expect(read(group)).toEqual(FIVE)
+})
+
+it("sets nothing aside for a record that was never acknowledged", () => {
+  const group = startGroup("semi-synchronous")
+  group.network.isLost = () => true
+  expect(group.call("add", "a", 1)).toEqual({})
+  group.stop(r0)
+  group.network.isLost = () => false
+  group.advance(3000)
+  group.start(r0)
+  group.advance(2000)
+  expect([group.term(r0)?.truncated, group.seen.setAside]).toEqual([1, []])
+})

@@ -1,0 +1,110 @@
+import { readFileSync } from "node:fs"
+import { join } from "node:path"
+import { setTimeout as sleep } from "node:timers/promises"
+import { Command, crdt, leaderless, multiMaster, PNCounter, primaryBackup, Replicated } from "lockstep"
+import { changeMembership } from "lockstep/admin"
+import { expect, it, vi } from "vitest"
+import { caughtUp, HostGroup } from "../groups/hosts.ts"
+
+const asynchronous = primaryBackup({ replication: "asynchronous" })
+
+@Replicated({ name: "test/Tally", version: 1, mode: asynchronous })
+class Tally {
+  count = 0
+
+  @Command()
+  add(): number {
+    return ++this.count
+  }
+}
+
+function mergedTally(mode: ReturnType<typeof multiMaster | typeof leaderless>) {
+  @Replicated({ name: "test/Merged", version: 1, mode })
+  class Merged {
+    count = new PNCounter()
+
+    @Command()
+    add(): number {
+      this.count.add(1)
+      return this.count.value
+    }
+  }
+  return Merged
+}
+
+const MERGED = [
+  { mode: "multiMaster", type: mergedTally(multiMaster({ conflicts: crdt() })) },
+  { mode: "leaderless", type: mergedTally(leaderless({ n: 3, r: 2, w: 2, conflicts: crdt() })) },
+]
+
+type Type = new () => { add(): number }
+
+async function add(group: HostGroup, type: Type): Promise<number> {
+  await using client = await group.connect()
+  return await client.actor(type, "t").add()
+}
+
+/** Counts to five, and restarts all replicas on empty folders. */
+async function unmountAll(group: HostGroup, type: Type): Promise<void> {
+  for (let i = 0; i < 5; i++) await add(group, type)
+  if (type === Tally) await group.abreast()
+  await sleep(1000) // for a renewal
+  await group.stopAll()
+  for (const name of group.names) await group.start(name, { dataDir: group.dataDir(`${name}-empty`) })
+  await vi.waitUntil(() => group.hosts.some(({ status }) => status[0]?.waits?.includes("mounted")), 30_000)
+}
+
+it.concurrent.each([{ mode: "primaryBackup", type: Tally }, ...MERGED])(
+  "$mode serves nothing from empty folders, and everything once its disks are back",
+  async ({ type }) => {
+    await using group = await HostGroup.start([type])
+    await unmountAll(group, type)
+    await using client = await group.connect({ limits: { deadlineMs: 4000 } })
+    await expect(client.actor<{ add(): number }>(type, "other").add()).rejects.toHaveProperty("_tag")
+    for (const name of group.names) {
+      await group.stop(name)
+      await group.start(name)
+    }
+    await caughtUp(group.hosts)
+    expect(await add(group, type)).toBe(6)
+  },
+  120_000,
+)
+
+it.concurrent.each(MERGED)(
+  "$mode starts over once one replica accepts the loss",
+  async ({ type }) => {
+    await using group = await HostGroup.start([type])
+    await unmountAll(group, type)
+    const [, id = ""] =
+      /LOCKSTEP_ACCEPT_DATA_LOSS=(\S+)\)/.exec(group.host("r0").status[0]?.waits ?? "") ?? []
+    await group.stop("r0")
+    await group.start("r0", { dataDir: group.dataDir("r0-empty"), acceptDataLoss: [id] })
+    await caughtUp(group.hosts)
+    expect(await add(group, type)).toBe(1)
+  },
+  120_000,
+)
+
+it.concurrent.each([3, 1000])(
+  "keeps the files of a history that was given up, with a checkpoint every %i batches",
+  async (checkpointEveryBatches) => {
+    await using group = await HostGroup.start([Tally], { create: { checkpointEveryBatches } })
+    await unmountAll(group, Tally)
+    const servers = group.server.url
+    await changeMembership({ servers, mode: asynchronous, voters: group.names, acceptLoss: true })
+    expect(await add(group, Tally)).toBe(1)
+    await group.abreast()
+    await group.stop("r1")
+    const journal = readFileSync(join(group.dataDir("r1"), "main-0-r1.1.journal"))
+    const files: Array<string> = []
+    await group.start("r1", { onEvent: (one) => void (one.event === "put-aside" && files.push(one.file)) })
+    await vi.waitUntil(() => files.length > 0, 30_000)
+    await group.abreast()
+    expect(await add(group, Tally)).toBe(2)
+    const [checkpoints = "", segment = ""] = files
+    expect(checkpoints).toMatch(/r1\.sqlite\.diverged-at-/)
+    expect(readFileSync(segment)).toEqual(journal)
+  },
+  120_000,
+)
