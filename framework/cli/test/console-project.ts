@@ -69,6 +69,12 @@ export class Order {
     return { fee: (yield* wallet.pay(context.key, 200)).fee }
   }
 
+  @Workflow()
+  *ship(order: { owner: string; address: { city: string } }, context: WorkflowContext): Steps<string> {
+    yield* context.actor(Wallet, order.owner).balance()
+    return order.address.city
+  }
+
   @Workflow({ onFailure: "suspend" })
   *invoice(order: { total: number }, context: WorkflowContext): Steps<void> {
     yield* context.until(() => order.total > 0)

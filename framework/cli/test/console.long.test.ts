@@ -1,6 +1,7 @@
 import { once } from "node:events"
 import { createServer } from "node:http"
 import type { AddressInfo } from "node:net"
+import { text as readText } from "node:stream/consumers"
 import { connectDynamic, type DynamicClient } from "lockstep/dynamic"
 import { chromium, type Page } from "playwright-core"
 import { beforeAll, describe, expect, it, vi } from "vitest"
@@ -31,6 +32,11 @@ describe.skipIf(
   const expectText = (name: string, text: string) =>
     expect.poll(() => region(name).innerText(), LONG_POLL).toContain(text)
   const expectAccessible = async (name: string) => expect(await violationsOf(page, name)).toEqual([])
+  const runSql = async (query: string) => {
+    await page.goto(`${url}sql`)
+    await page.getByRole("textbox").fill(query)
+    await press("Run")
+  }
 
   beforeAll(async () => {
     await using stack = new AsyncDisposableStack()
@@ -211,16 +217,50 @@ describe.skipIf(
   })
 
   it("answers a SQL query with users' text as text, and runs nothing but a query", async () => {
-    const run = async (query: string) => {
-      await page.goto(`${url}sql`)
-      await page.getByRole("textbox").fill(query)
-      await press("Run")
-    }
-    await run("-- the richest\nselect key, cents, tags from Wallet order by cents desc")
+    await runSql("-- the richest\nselect key, cents, tags from Wallet order by cents desc")
     await expectText("Result", SHOWN)
     await expectAccessible("sql")
-    await run("vacuum into 'copy.db'")
+    await runSql("vacuum into 'copy.db'")
     await page.getByText("must be one SELECT statement").waitFor()
+  })
+
+  it("shows a SQL result's values in the order of its columns, and links its keys", async () => {
+    await runSql(
+      `select key as owner, cents as "2024", points, tags, payments\nfrom Wallet where key = 'ada'`,
+    )
+    await expectText("Result", "ada")
+    expect(await page.getByRole("columnheader").allInnerTexts()).toEqual([
+      "owner",
+      "2024",
+      "points",
+      "tags",
+      "payments",
+    ])
+    expect(await rows("Rows")).toEqual([expect.stringMatching(/\dn\s+Set { "new".*Map\(\d\).*at: \d{4}-/s)])
+    await expectAccessible("sql-values")
+    await follow("ada")
+    await expectText("State", "order-1041")
+  })
+
+  it("downloads all rows of a SQL result, and stops a query that outgrows its memory", async () => {
+    const numbers = "with recursive n(i) as (select 1 union all select i + 1 from n limit 600)\n"
+    await runSql(`${numbers} select i, '=é\u202E' as text from n`)
+    await expectText("Result", "The first 500 rows")
+    const download = async (name: string) => {
+      const [file] = await Promise.all([page.waitForEvent("download"), press(name)])
+      return readText(await file.createReadStream())
+    }
+    expect(await download("Download CSV")).toMatch(/^i,text\n(\d+,'=é\u202E\n){600}$/)
+    expect(JSON.parse(await download("Download JSON"))).toHaveLength(600)
+    await runSql(`${numbers} select count(*) from (select distinct i || hex(zeroblob(700000)) from n)`)
+    expect(await page.getByRole("main").innerText()).toContain("more than 512 MiB of memory")
+  })
+
+  it("shows the exception of a failed run", async () => {
+    await page.goto(`${url}run?id=${String(await call("Order", "1043", "ship", { owner: "bo" }))}`)
+    await expectText("Exceptions", "TypeError: Cannot read properties of undefined (reading 'city')")
+    await expectText("Exceptions", "actors.ts:")
+    await expectAccessible("failed-run")
   })
 
   it("does not let a page of another origin call or read", async () => {

@@ -1,2 +1,2 @@
 export { serveConsole } from "./server.ts"
-export type { ConsoleOptions, SqlRunner } from "./sources.ts"
+export type { ConsoleOptions, SqlResult, SqlRunner } from "./sources.ts"

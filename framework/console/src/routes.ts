@@ -22,7 +22,7 @@ import { overviewView } from "./views/overview.ts"
 import { runView } from "./views/run.ts"
 import { runActionView } from "./views/run-action.ts"
 import { runsView } from "./views/runs.ts"
-import { sqlResultView, sqlView } from "./views/sql.ts"
+import { sqlView, submitSql } from "./views/sql.ts"
 import { traceView } from "./views/trace.ts"
 import { describeFailure, emptyState, link, live } from "./components.ts"
 
@@ -81,8 +81,9 @@ export function createRoutes(sources: Sources): Hono {
       return context.redirect(await submit(sources, queryOf(context), form), 303)
     })
   app.post("/sql", limit, async (context) => {
-    const query = new URLSearchParams(await context.req.text()).get("query") ?? ""
-    return show(context, await sqlResultView(sources, query, context.req.raw.signal))
+    const form = new URLSearchParams(await context.req.text())
+    const answer = await submitSql(sources, form, context.req.raw.signal)
+    return "headers" in answer ? context.body(answer.text, 200, answer.headers) : show(context, answer)
   })
   app.get("*", () => {
     throw new NotFound("The console has no page at this address.")

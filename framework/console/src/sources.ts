@@ -192,11 +192,19 @@ export interface ConsoleOptions {
   readonly sql?: SqlRunner
 }
 
-/** Runs a query on a new snapshot. Rejects with an error whose message is for the user. */
+/**
+ * Runs a query on a new snapshot. The text is a file with all rows, or with `rowsMax` a {@link SqlResult} as JSON.
+ * Rejects with an error whose message is for the user.
+ */
 export type SqlRunner = (
   query: string,
-  limits: { readonly rowsMax: number; readonly signal: AbortSignal },
-) => Promise<{
-  readonly rows: ReadonlyArray<Readonly<Record<string, Json>>>
-  readonly warnings: ReadonlyArray<string>
-}>
+  output: "csv" | "json" | { readonly rowsMax: number },
+  signal: AbortSignal,
+) => Promise<{ readonly text: string; readonly warnings: ReadonlyArray<string> }>
+
+/** The rows of a query, with their values in the JSON form. */
+export interface SqlResult {
+  /** `keyOf` names the class whose keys the column holds. */
+  readonly columns: ReadonlyArray<{ readonly name: string; readonly keyOf?: string | undefined }>
+  readonly rows: ReadonlyArray<ReadonlyArray<Json>>
+}

@@ -20,13 +20,13 @@ interface Container {
 }
 
 /** Shows a value in JavaScript's notation, as a tree whose branches fold. */
-export function valueTree(value: unknown): Markup {
-  return markup`<div class="tree">${nodeOf(["", value], 0, { nodes: NODES_MAX })}</div>`
+export function valueTree(value: unknown, nodesMax = NODES_MAX): Markup {
+  return markup`<div class="tree">${nodeOf(["", value], 0, { nodes: nodesMax })}</div>`
 }
 
 /** Like {@link valueTree}, for a value in the JSON form. */
-export function jsonTree(json: unknown): Markup {
-  return valueTree(shownValueOf(json))
+export function jsonTree(json: unknown, nodesMax = NODES_MAX): Markup {
+  return valueTree(shownValueOf(json), nodesMax)
 }
 
 /** Shows an actor's fields, one below the other. */

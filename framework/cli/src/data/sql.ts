@@ -5,9 +5,11 @@ import { openSqlite } from "@lockstep/runtime"
 import { OutputLost } from "../standard-streams.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
+import { ColumnTypes } from "./column-types.ts"
 import { writeOutput } from "./output.ts"
 import { csvOf, isNumeric, jsonOf, type Row, textOf } from "./result-formats.ts"
 import { Snapshot, type SnapshotFlags } from "./snapshot.ts"
+import { confineQuery, isConsoleQuery } from "./sql-process.ts"
 import { claim, shortNameOf, writeTables } from "./tables.ts"
 
 interface SqlOptions extends SnapshotFlags {
@@ -31,7 +33,9 @@ export async function runSql(options: SqlOptions): Promise<void> {
   const isExported = from !== undefined && (await isSqliteFile(from))
   // A database without a name lives in a temporary file that no exit can leave behind.
   using database = isExported ? openSqlite(from, { readOnly: true }) : openSqlite("")
-  if (!isExported) await load(database, options)
+  const types = isConsoleQuery() ? new ColumnTypes() : undefined
+  if (!isExported) await load(database, options, types)
+  if (isConsoleQuery()) await confineQuery(database)
   database.exec("PRAGMA query_only = ON")
   try {
     const statement = database.prepare(query)
@@ -40,6 +44,7 @@ export async function runSql(options: SqlOptions): Promise<void> {
     const columns = statement.columns().map(({ name }) => claim(taken, name))
     const rows = rowsOf(statement, options.limit || (json || csv ? Infinity : TABLE_ROWS_MAX))
     if (json || csv) await writeAll(json ? jsonOf(columns, rows) : csvOf(columns, rows))
+    else if (types !== undefined) await writeOutput(JSON.stringify(types.resultOf(statement, rows)))
     else printTable(columns, rows)
   } catch (cause) {
     if (cause instanceof Failure || cause instanceof OutputLost) throw cause
@@ -67,13 +72,18 @@ async function isSqliteFile(file: string): Promise<boolean> {
 }
 
 /** Loads the classes whose names the query contains, or else all. */
-async function load(database: DatabaseSync, options: SqlOptions): Promise<void> {
+async function load(
+  database: DatabaseSync,
+  options: SqlOptions,
+  types: ColumnTypes | undefined,
+): Promise<void> {
   await using snapshot = await Snapshot.open(options)
   const text = options.query?.toLowerCase()
   const named = snapshot.classNames.filter((name) => text?.includes(shortNameOf(name).toLowerCase()))
   const classes = named.length === 0 ? undefined : named
   const keys = text === undefined ? new Set<string>() : undefined
-  await writeTables(database, snapshot, snapshot.read({ classes, keys }), classes)
+  const chunks = snapshot.read({ classes, keys })
+  await writeTables(database, snapshot, types?.observe(chunks) ?? chunks, classes)
 }
 
 function* rowsOf(statement: StatementSync, limit: number): Generator<Row> {

@@ -62,9 +62,11 @@ function pollSoon() {
 
 pollSoon()
 
-// A double click must not run a command twice.
+// A double click must not run a command twice. A download loads no new page, which would enable the buttons again.
 function setBusy(isBusy) {
   for (const button of document.querySelectorAll("form[method=post] button")) button.disabled = isBusy
 }
-addEventListener("submit", ({ target }) => setBusy(target.method === "post"))
+addEventListener("submit", ({ target }) =>
+  setBusy(target.method === "post" && !target.hasAttribute("data-download")),
+)
 addEventListener("pageshow", () => setBusy(false))
