@@ -195,6 +195,7 @@ it("renders only variables with which a replica starts from its release", async 
     code: 0,
     stderr: expect.stringMatching(/^Warning: .*\/opt\/absent\/agent\.cjs/),
   })
+  expect((await render({ env: { OTEL_TRACES_EXPORTER: "zipkn" } })).stderr).toMatch(/^Warning: .*zipkn/)
   for (const settings of [
     { env: { OTEL_TRACES_EXPORTER: "console" } },
     { secrets: ["OTEL_TRACES_EXPORTER"] },

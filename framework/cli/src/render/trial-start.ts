@@ -34,6 +34,9 @@ export function checkReplicaStarts(manifest: Manifest, release: Release): void {
         killSignal: "SIGKILL",
       },
     )
+    // The SDK goes on without a misspelt exporter or a missing file.
+    for (const line of stderr.split("\n").filter((one) => one.includes("OpenTelemetry")))
+      printStderr(`Warning: ${line.replace(/^.*Warning: /, "").replaceAll(cwd, "<release>")}`)
     if (status === 0) return
     const problem = error?.message ?? (problemIn(stdout, stderr) || `it ends with ${signal ?? status}`)
     throw new Failure(
