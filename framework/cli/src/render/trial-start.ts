@@ -21,7 +21,7 @@ export function checkReplicaStarts(manifest: Manifest, release: Release): void {
   try {
     const [module, key] = [join(cwd, "trial.mjs"), resolve(manifest.folder, manifest.keys, "trial.key")]
     writeFiles(cwd, readFiles(release.folder))
-    writeFileSync(module, "process.exit(0)")
+    writeFileSync(module, "await new Promise(setImmediate); process.exit(0)") // warnings are printed a tick later
     const own = { name: "trial", module, data: cwd, key, ca: "" }
     const { status, signal, error, stdout, stderr } = spawnSync(
       process.execPath,
