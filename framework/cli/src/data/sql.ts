@@ -5,7 +5,7 @@ import { openSqlite } from "@lockstep/runtime"
 import { OutputLost } from "../standard-streams.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
-import { ColumnTypes } from "./column-types.ts"
+import { FieldSamples } from "./field-samples.ts"
 import { writeOutput } from "./output.ts"
 import { csvOf, isNumeric, jsonOf, type Row, textOf } from "./result-formats.ts"
 import { Snapshot, type SnapshotFlags } from "./snapshot.ts"
@@ -33,8 +33,8 @@ export async function runSql(options: SqlOptions): Promise<void> {
   const isExported = from !== undefined && (await isSqliteFile(from))
   // A database without a name lives in a temporary file that no exit can leave behind.
   using database = isExported ? openSqlite(from, { readOnly: true }) : openSqlite("")
-  const types = isConsoleQuery() ? new ColumnTypes() : undefined
-  if (!isExported) await load(database, options, types)
+  const samples = isConsoleQuery() ? new FieldSamples() : undefined
+  if (!isExported) await load(database, options, samples)
   if (isConsoleQuery()) await confineQuery(database)
   database.exec("PRAGMA query_only = ON")
   try {
@@ -44,7 +44,7 @@ export async function runSql(options: SqlOptions): Promise<void> {
     const columns = statement.columns().map(({ name }) => claim(taken, name))
     const rows = rowsOf(statement, options.limit || (json || csv ? Infinity : TABLE_ROWS_MAX))
     if (json || csv) await writeAll(json ? jsonOf(columns, rows) : csvOf(columns, rows))
-    else if (types !== undefined) await writeOutput(JSON.stringify(types.resultOf(statement, rows)))
+    else if (samples !== undefined) await writeOutput(JSON.stringify(samples.resultOf(statement, rows)))
     else printTable(columns, rows)
   } catch (cause) {
     if (cause instanceof Failure || cause instanceof OutputLost) throw cause
@@ -75,7 +75,7 @@ async function isSqliteFile(file: string): Promise<boolean> {
 async function load(
   database: DatabaseSync,
   options: SqlOptions,
-  types: ColumnTypes | undefined,
+  samples: FieldSamples | undefined,
 ): Promise<void> {
   await using snapshot = await Snapshot.open(options)
   const text = options.query?.toLowerCase()
@@ -83,7 +83,7 @@ async function load(
   const classes = named.length === 0 ? undefined : named
   const keys = text === undefined ? new Set<string>() : undefined
   const chunks = snapshot.read({ classes, keys })
-  await writeTables(database, snapshot, types?.observe(chunks) ?? chunks, classes)
+  await writeTables(database, snapshot, samples?.observe(chunks) ?? chunks, classes)
 }
 
 function* rowsOf(statement: StatementSync, limit: number): Generator<Row> {
