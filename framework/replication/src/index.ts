@@ -119,7 +119,13 @@ export { type DeadLetter, type Delivery, receivedMessageOf } from "./outbox/inbo
 export type { EffectReport, OpenEffect } from "./outbox/open-effect.ts"
 export { TransactionalOutbox } from "./outbox/outbox.ts"
 export { awaitsRescue, isOpen as isRunOpen, type Run, type Runs } from "./outbox/runs.ts"
-export { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "./outbox/settings.ts"
+export {
+  changeStoredLinks,
+  DEFAULT_MESSAGING_LIMITS,
+  type Link,
+  type MessagingLimits,
+  SETTINGS_ROW_KEY,
+} from "./outbox/settings.ts"
 export type {
   Checkpoint,
   CheckpointChanges,

@@ -24,6 +24,7 @@ import type { Project } from "../project/project.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { describeChannelRisks } from "./channel-warnings.ts"
+import { withCurrentLinks } from "./links.ts"
 import { describeRunRisks } from "./open-runs.ts"
 import { planRebuild } from "./rebuild.ts"
 import { refusal } from "./replacement.ts"
@@ -85,6 +86,7 @@ export async function restore(options: RestoreOptions): Promise<void> {
     connection,
     ["Delete", "Seed", "Reserve"].flatMap((tag) => changes.filter(({ _tag }) => _tag === tag)),
   )
+  const records = await withCurrentLinks(connection, project.manifest, plan)
   const archived = archive?.groups.map(({ group }) => group)
   for (const warning of await describeChannelRisks(connection, plan.targets, archived)) printStderr(warning)
   for (const warning of await describeRunRisks(plan.targets, plan.records)) printStderr(warning)
@@ -92,7 +94,7 @@ export async function restore(options: RestoreOptions): Promise<void> {
     for (const { description } of plan.targets) print(description)
     return printStderr("Dry run: nothing was changed.")
   }
-  await carryOutOrCleanUp(connection, plan, timeoutMs)
+  await carryOutOrCleanUp(connection, { ...plan, records }, timeoutMs)
   if (archive !== undefined)
     await recordBackup(
       connection,

@@ -11,7 +11,13 @@ import {
 import { flag, varint } from "@lockstep/core/codec"
 import type { PartitionAddress } from "./address.ts"
 import { type Message, sizeOfMessage } from "./message.ts"
-import { INITIAL_SETTINGS, type Link, type OutboxSettings, settingsCodecFor } from "./settings.ts"
+import {
+  INITIAL_SETTINGS,
+  type Link,
+  type OutboxSettings,
+  SETTINGS_ROW_KEY,
+  settingsCodecFor,
+} from "./settings.ts"
 import { Backlog } from "./backlog.ts"
 import { EventLog } from "./event-log.ts"
 import { InboundChannels } from "./inbound-channels.ts"
@@ -138,7 +144,7 @@ export class OutboxState {
       this.settings = settings
       this.routes = this.#newRoutes()
     }
-    this.settingsRow = store.named("s", settingsCodecFor(logId), {
+    this.settingsRow = store.named(SETTINGS_ROW_KEY, settingsCodecFor(logId), {
       added: useSettings,
       removed: () => useSettings(INITIAL_SETTINGS),
     })

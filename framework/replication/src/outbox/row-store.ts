@@ -244,7 +244,7 @@ export function decodeRow<Value>(codec: Codec<Value>, bytes: Uint8Array): Value 
 }
 
 /** Like the row of an actor, an outbox row starts with the version of its class. */
-function withClassVersion<Value>(codec: Codec<Value>): Codec<Value> {
+export function withClassVersion<Value>(codec: Codec<Value>): Codec<Value> {
   return {
     write(to, value) {
       to.varint(OUTBOX_CLASS.version)

@@ -1,6 +1,17 @@
 import type { GroupName } from "@lockstep/core"
-import { type Codec, list, mapCodec, struct, text, varint, withValidation } from "@lockstep/core/codec"
+import {
+  type Codec,
+  decode,
+  encode,
+  list,
+  mapCodec,
+  struct,
+  text,
+  varint,
+  withValidation,
+} from "@lockstep/core/codec"
 import { groupCodec } from "./address.ts"
+import { withClassVersion } from "./row-store.ts"
 
 /** The part of a partition's outbox that only operators change. */
 export interface OutboxSettings {
@@ -59,6 +70,8 @@ export const DEFAULT_MESSAGING_LIMITS: MessagingLimits = {
   eventBytes: 64 * MIB,
 }
 
+export const SETTINGS_ROW_KEY = "s"
+
 export const INITIAL_SETTINGS: OutboxSettings = {
   revision: 0,
   changeId: "",
@@ -116,4 +129,11 @@ export function settingsCodecFor(logId: string): Codec<OutboxSettings> {
       fromWire: (id) => id === logId,
     }),
   })
+}
+
+/** Returns a backup's row of settings with other links, for a new log. */
+export function changeStoredLinks(row: Uint8Array, change: (link: Link) => Link): Uint8Array {
+  const codec = withClassVersion(settingsCodecFor(""))
+  const settings = decode(codec, row)
+  return encode(codec, { ...settings, links: settings.links.map(change) })
 }

@@ -147,11 +147,8 @@ function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
     return []
   }
   const lost = lostCalls(records, final.executions)
-  if (hasUnmountedDisks(scenario))
-    findings.report(
-      "a start on empty folders loses no write",
-      lost.map(({ id }) => `the result of ${id} is lost`),
-    )
+  const losses = lost.map(({ id }) => `${id} was acknowledged and then lost`)
+  if (hasUnmountedDisks(scenario)) findings.report("a start on empty folders loses no write", losses)
   const kept = records.filter((record) => !lost.includes(record))
   const commands = kept.filter(({ reads }) => reads === undefined)
   const queries = kept.filter(({ reads }) => reads !== undefined)
