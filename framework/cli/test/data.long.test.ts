@@ -215,6 +215,35 @@ describe("the data of a signed project with two partitions", () => {
       )
   })
 
+  it("asks for the type of a field that starts as null, and reads another dialect in all modes", async () => {
+    const dump = `class\tkey\tany\tbalance\n${CLASSES.map((type) => `${type}\tdump\t3/25/2024\t\\N\n`).join("")}`
+    expect((await load(dump)).stderr).toMatch(/Warning: first in line 2.*--null.*Pass --type any:date/s)
+    expect(await load(dump, "--type", "Voting")).toMatchObject({ code: 2 })
+    expect(await load(dump, "--type", "any:date", "--dates", "mdy", "--null", "\\N")).toMatchObject({
+      code: 0,
+    })
+    expect((await bank.succeed("export")).match(/"any":\{"\$date":"2024-03-25T00/g)).toHaveLength(5)
+    expect((await load('[{"key":"a"},{"key":"a"}]', "--class", "Voting")).stderr).toContain(
+      'two rows have the key "a"',
+    )
+    await bank.succeed("edit", "Voting", "dump", "any=null")
+    expect((await bank.project.run("edit", "Voting", "dump", "any=2030-01-31")).stderr).toContain(
+      "Call it any:date",
+    )
+    expect(await bank.succeed("edit", "Voting", "dump", "any:date=2030-01-31")).toContain('null → {"$date"')
+  })
+
+  it("stops the check of a file in which nothing is right", async () => {
+    bank.project.write("numbers.json", `[${"1,".repeat(1e6)}1]`)
+    expect((await bank.project.run("import", "numbers.json")).stderr).toMatch(/in its first 1\d,\d{3} rows/)
+  })
+
+  it("warns if a query's file lacks a part of the selected fields", async () => {
+    const query = (columns: string) => bank.project.run("sql", "--csv", `select ${columns} from Backed`)
+    expect((await query("key, owner")).stderr).toContain("would not restore the field owner of Backed")
+    expect((await query("count(*), sum(balance)")).stderr).not.toContain("would not restore")
+  })
+
   it("exports nothing if a group's log is missing", async () => {
     const operator = connectionOptionsOf(readManifest(bank.project.path("lockstep.yaml")), "operator")
     await using connection = await openConnection({ ...operator, name: "test" })

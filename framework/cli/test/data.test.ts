@@ -1,19 +1,14 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
-import { tmpdir } from "node:os"
-import { join } from "node:path"
 import { Readable } from "node:stream"
 import { gzipSync } from "node:zlib"
 import { decodeState, encode, encodeState, OpaqueValue, ValueClasses } from "@lockstep/core"
 import { openSqlite } from "@lockstep/runtime"
-import { afterAll, describe, expect, it } from "vitest"
+import { describe, expect, it } from "vitest"
 import { AMOUNT, GRAPHS, ODD_DATA } from "../../testing/src/workloads/odd-values.ts"
 import { ClassFields } from "../src/data/class-fields.ts"
 import { lineOf } from "../src/data/export.ts"
-import { readRows } from "../src/data/input.ts"
-import type { InputOptions } from "../src/data/input-row.ts"
 import { csvCellOf } from "../src/data/result-formats.ts"
 import { writeTables } from "../src/data/tables.ts"
-import { BadValue } from "../src/data/value.ts"
+import { importedRows, type ReadOptions } from "./imported-rows.ts"
 
 const TYPES = {
   fullName: "string",
@@ -27,32 +22,13 @@ const TYPES = {
 }
 const fields = [...Object.entries(TYPES).map(([path, type]) => ({ path, type })), { path: "zip" }]
 const declared = new ClassFields({ type: "bank/Account", version: 2, fields }, "state-machine")
-const folder = mkdtempSync(join(tmpdir(), "lockstep-data-"))
-afterAll(() => rmSync(folder, { recursive: true }))
-
-/** Returns each row's key and fields, or its line and problem. */
-async function read(content: string | Buffer, options: Partial<InputOptions> = {}, into = declared) {
-  const file = join(folder, "input")
-  writeFileSync(file, content)
-  const chunks = []
-  for await (const chunk of readRows({ file, ...options })) chunks.push(chunk)
-  return chunks.flat().map((row) => {
-    try {
-      if ("problem" in row) throw new BadValue(row.problem)
-      const values = row.fieldsFor(into)
-      into.conform(values, row.version === undefined ? "some" : "whole")
-      return Object.assign(values, { key: row.key })
-    } catch (cause) {
-      if (cause instanceof BadValue) return `${row.line}: ${cause.message}`
-      throw cause
-    }
-  })
-}
+const read = (content: string | Buffer, options?: ReadOptions, into = declared) =>
+  importedRows(content, into, options)
 
 describe("an import's input", () => {
   const CSV = "key,fullName,sum\n007,Zoë €,1234.5\n"
 
-  it.each<[string, string | Buffer, Partial<InputOptions>?]>([
+  it.each<[string, string | Buffer, ReadOptions?]>([
     ["plain CSV", CSV],
     [
       "a spreadsheet's CSV",
@@ -93,7 +69,9 @@ describe("an import's input", () => {
   it.each([
     ["key;sum\na;1.234", "2: sum must be an unambiguous number"],
     ["key,sum\na,1234567890123456800", "2: sum must be small enough"],
-    ['{"key":"a","sum":1234567890123456800}', "cannot hold exactly"],
+    ['{"key":"a","sum":1234567890123456800}', "1: sum must be small enough"],
+    ['{"key":"a","state":{"sum":1234567890123456800}}', "cannot hold exactly"],
+    ['{"key":"a","tags":[1234567890123456800]}', "cannot hold exactly"],
     ["key,sum\na,9007199254740993", "2: sum must be small enough"],
     ["key,sum\na,1,5", "2: column 3 has a value, but no name"],
     ["key,since\na,01/02/2030", "2: since must be a date"],
@@ -111,7 +89,7 @@ describe("an import's input", () => {
   it.each([
     ["--encoding", Buffer.from("key\nZoë\n", "latin1")],
     ["gunzip", gzipSync(CSV)],
-    ["jq", '[{"key":"a"}]'],
+    ["complete", '[{"key":"a"},'],
     ["--key-column", "id,sum\n1,2"],
   ])("is refused as a whole, with the advice %s", async (advice, content) => {
     await expect(read(content)).rejects.toMatchObject({ next: expect.stringContaining(advice) })

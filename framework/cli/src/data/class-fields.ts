@@ -2,7 +2,8 @@ import { decode, OpaqueValue } from "@lockstep/core"
 import { executorsOf } from "@lockstep/replication"
 import type { ClassShape } from "@lockstep/runtime"
 import type { JsonDialect } from "@lockstep/runtime/dynamic"
-import { BadValue, converted, describeType, type Fields, sampleOf, typeOf } from "./value.ts"
+import { BadValue, describeType, type Fields, quoted, sampleOf, typeOf } from "./value.ts"
+import { converted } from "./value-text.ts"
 
 /** The fields of a class, as its replicas or an archive describe them. */
 export class ClassFields {
@@ -73,7 +74,7 @@ export class ClassFields {
   problemOf(fields: Fields, extent: Extent): string | undefined {
     for (const name in fields)
       if (!this.#fields.has(name))
-        return `${this.name} has no field ${JSON.stringify(name)}, only ${this.names.join(", ")}`
+        return `${this.name} has no field ${quoted(name)}, only ${this.names.join(", ")}`
     return typeProblemOf(this.#fields, fields, extent, "")
   }
 }
@@ -119,5 +120,5 @@ export function findClassName(names: ReadonlyArray<string>, wanted: string): str
 }
 
 export function missingClassText(names: ReadonlyArray<string>, wanted: string): string {
-  return `there is no class ${JSON.stringify(wanted)}, only ${names.join(", ")}`
+  return `there is no class ${quoted(wanted)}, only ${names.join(", ")}`
 }

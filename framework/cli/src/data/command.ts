@@ -72,7 +72,9 @@ export const exportCommand = Command.make(
 export const importCommand = Command.make(
   "import",
   {
-    file: Argument.String("file").pipe(Argument.withDescription("A JSON Lines or CSV file, or - for stdin")),
+    file: Argument.String("file").pipe(
+      Argument.withDescription("A JSON Lines, JSON or CSV file, or - for stdin"),
+    ),
     type: optionalFlag("class", "Import every row into this class (default: the class that the row names)"),
     overwrite: switchFlag("overwrite", "Replace the values of actors that exist"),
     ignoreVersion: switchFlag("ignore-version", "Take the fields as those of the class's present version"),
@@ -89,6 +91,26 @@ export const importCommand = Command.make(
     ),
     decimal: Flag.Literals("decimal", ["point", "comma"]).pipe(
       Flag.withDescription("The decimal separator of a CSV file. Numbers may then have thousands separators"),
+      Flag.withDefault(undefined),
+    ),
+    dates: Flag.Literals("dates", ["mdy", "dmy", "seconds", "milliseconds"]).pipe(
+      Flag.withDescription("The order of a date such as 3/25/2024, or the unit of one that counts from 1970"),
+      Flag.withDefault(undefined),
+    ),
+    types: Flag.String("type").pipe(
+      Flag.withDescription(
+        "A column's type, as in zip:text; also number, bigint, boolean, date or json (repeatable)",
+      ),
+      Flag.atLeast(0),
+    ),
+    nulls: Flag.String("null").pipe(
+      Flag.withDescription("A text that stands for null in a CSV file, such as NULL (repeatable)"),
+      Flag.atLeast(0),
+    ),
+    escapes: Flag.Literals("escapes", ["backslash", "none"]).pipe(
+      Flag.withDescription(
+        "Whether a backslash in a CSV file starts an escape, as in PostgreSQL's and MySQL's dumps",
+      ),
       Flag.withDefault(undefined),
     ),
     dryRun: dryRunFlag,

@@ -1,199 +1,174 @@
-import { CsvError, parse } from "csv-parse"
-import { parse as parseAll } from "csv-parse/sync"
-import type { ClassFields } from "./class-fields.ts"
-import {
-  type BadLine,
-  type InputChunks,
-  type InputOptions,
-  type InputRow,
-  LINE_LENGTH_MAX,
-  unreadable,
-} from "./input-row.ts"
-import { withoutFormulaMark } from "./result-formats.ts"
-import { columnsOf } from "./tables.ts"
-import {
-  BadValue,
-  type Fields,
-  type NumberStyle,
-  quoted,
-  splitTypedName,
-  type TextField,
-  valueOfText,
-} from "./value.ts"
+import { type Cell, Columns, indexOfName } from "./columns.ts"
+import { type CsvDialect, type CsvRecord, endOfLine, scanCsvRecord } from "./csv-record.ts"
+import { type BadLine, type InputOptions, type InputRow, unreadable, type Warn } from "./input-row.ts"
+import type { RecordFormat } from "./records.ts"
+import { LIKE_NULL, withoutFormulaMark } from "./result-formats.ts"
+import { endOfMatch } from "./sticky-match.ts"
+import { BadValue, quoted } from "./value.ts"
 
 const DELIMITERS = [",", ";", "\t", "|"]
-const LINE_BREAK = /\r*\n|\r/g
 const TOTAL = /^(Grand [Tt]otal|Subtotal|Totals?|TOTALS?):?$/
-const DIALECT = {
-  relax_column_count: true,
-  relax_quotes: true,
-  record_delimiter: ["\r\r\n", "\r\n", "\n", "\r"],
-}
-/** The maximum number of lines before the header, such as a title. */
+/** The maximum number of lines with text before the header, such as a title. */
 const PREAMBLE_LINES_MAX = 20
+/** The line below the header of psql's tables. */
+const RULE = /\r?\n---[-+]*(?=[\r\n])/y
 
-/** Reads a file whose first characters are `head`. `from` yields the given text, and then the rest of the file. */
-export async function* readCsv(
-  head: string,
-  from: (start: string) => AsyncIterable<string>,
-  options: InputOptions,
-): InputChunks {
-  const { header, end, lines } = findHeader(head, options)
-  const { delimiter, isPadded: trim } = header
-  const parser = parse({ ...DIALECT, delimiter, trim, max_record_size: LINE_LENGTH_MAX })
-  let [rows, line]: [Array<InputRow | BadLine>, number] = [[], lines + 1]
-  parser.on("error", () => undefined) // the callbacks get it
-  parser.on("data", (cells: ReadonlyArray<string>) => {
-    if (cells.some((cell) => cell.trim() !== "")) rows.push(header.rowOf(cells, line))
-    line += cells.reduce((count, cell) => count + (cell.match(LINE_BREAK)?.length ?? 0), 1)
-  })
-  const feed = (text: string | undefined): Promise<unknown> =>
-    new Promise((done) => (text === undefined ? parser.end().once("close", done) : parser.write(text, done)))
-  for await (const text of from(head.slice(end))) {
-    if (await feed(text)) break
-    yield rows
-    rows = []
+interface Layout extends CsvDialect {
+  /** Whether even the key's title has quotes. Such a file also quotes its nulls. */
+  readonly quotesAll: boolean
+}
+
+interface Scanned extends CsvRecord {
+  /** Present if the record is the header. */
+  readonly layout?: Layout
+}
+
+/** The header is the first record that has the key column. That also shows the delimiter. */
+export class CsvFormat implements RecordFormat<Scanned> {
+  readonly #options: InputOptions
+  readonly #warn: Warn
+  readonly #preamble: Array<string> = []
+  #header: Header | undefined
+
+  constructor(options: InputOptions, warn: Warn) {
+    this.#options = options
+    this.#warn = warn
   }
-  if (parser.errored === null) await feed(undefined)
-  const { errored } = parser
-  if (errored !== null && !(errored instanceof CsvError)) throw errored
-  yield errored === null
-    ? rows
-    : [...rows, { line, problem: "a quote is misplaced or never closed, so the rest is unreadable" }]
-}
 
-/** The header is the first line that has the key column. That also shows the delimiter. */
-function findHeader(head: string, options: InputOptions): { header: Header; end: number; lines: number } {
-  const { keyColumn = "key" } = options
-  let lines = 0
-  for (const { 0: text, index } of head.matchAll(/[^\r\n]*(?:\r*\n|\r|$)/g)) {
-    if (lines++ > PREAMBLE_LINES_MAX) break
-    for (const delimiter of DELIMITERS) {
-      const [names = []] = parseAll(text, {
-        ...DIALECT,
-        delimiter,
-        trim: true,
-        skip_records_with_error: true,
-      })
-      const key = indexOfName(names, keyColumn)
-      const isPadded = text.includes(`${delimiter} `) || text.includes(` ${delimiter}`)
-      if (key >= 0)
-        return {
-          header: new Header({ names, key, delimiter, isPadded }, options),
-          end: index + text.length,
-          lines,
-        }
-    }
+  scan(text: string, start: number): Scanned {
+    const end = endOfMatch(/[\r\n]{1,4096}/y, text, start)
+    if (end > start) return { cells: [], end }
+    return this.#header
+      ? scanCsvRecord(text, start, this.#header.layout)
+      : scanHeader(text, start, this.#options)
   }
-  const [first = ""] = head.trimStart().split(LINE_BREAK, 1)
-  throw unreadable(
-    options,
-    `has no column ${quoted(keyColumn)}: it begins with ${quoted(first)}`,
-    "begin the file with the names of its columns; import also takes --key-column",
-  )
+
+  rowsOf({ cells, problem, layout }: Scanned, line: number): ReadonlyArray<InputRow | BadLine> {
+    if (problem !== undefined) return [{ line, problem }]
+    if (cells.every(({ kind, text }) => (kind === "quoted" ? text : text.trim()) === "")) return []
+    if (this.#header !== undefined)
+      return this.#header.isFooter(cells) ? [] : [this.#header.rowOf(cells, line)]
+    if (layout !== undefined) this.#header = new Header(titlesOf(cells), layout, this.#options, this.#warn)
+    else if (this.#preamble.push(quoted(cells[0]?.text ?? "")) > PREAMBLE_LINES_MAX) this.finish()
+    return []
+  }
+
+  finish(): void {
+    if (this.#header !== undefined) return
+    throw unreadable(
+      this.#options,
+      `has no column ${quoted(this.#options.keyColumn ?? "key")}: it begins with ${this.#preamble[0]}`,
+      "begin the file with the names of its columns; import also takes --key-column",
+    )
+  }
 }
 
-/** Finds a name as it is, or else the only one that differs by letter case, spaces, `_` and `-`. */
-function indexOfName(names: ReadonlyArray<string>, wanted: string): number {
-  if (names.includes(wanted)) return names.indexOf(wanted)
-  const similar = [...names.keys()].filter((index) => foldedOf(names[index] ?? "") === foldedOf(wanted))
-  return similar.length === 1 ? (similar[0] ?? -1) : -1
+/** A line that is not the header becomes a single cell. */
+function scanHeader(text: string, start: number, { keyColumn = "key", escapes }: InputOptions): Scanned {
+  const first = text.slice(start, endOfLine(text, start))
+  const hasEscapes = escapes === "backslash"
+  for (const delimiter of first.trim() === "" ? [] : DELIMITERS) {
+    const { cells, end } = scanCsvRecord(text, start, {
+      delimiter,
+      hasEscapes,
+      isPadded: true,
+      hasQuotes: true,
+    })
+    const key = cells[indexOfName(titlesOf(cells), keyColumn)]
+    if (key === undefined) continue
+    const ruleEnd = first.startsWith(" ") ? endOfMatch(RULE, text, end) : end
+    const [isTable, quotesAll] = [ruleEnd > end, key.kind === "quoted"]
+    const outside = text.slice(start, end).replaceAll(/"[^"]*"/g, "x")
+    const isPadded = isTable || outside.includes(`${delimiter} `) || outside.includes(` ${delimiter}`)
+    const hasQuotes = quotesAll || !(isTable || (hasEscapes && delimiter === "\t"))
+    return { cells, end: ruleEnd, layout: { delimiter, isPadded, hasQuotes, hasEscapes, quotesAll } }
+  }
+  return { cells: [{ kind: "bare", text: first }], end: start + first.length }
 }
 
-function foldedOf(name: string): string {
-  return name
-    .normalize()
-    .toLowerCase()
-    .replaceAll(/[\s_-]/g, "")
-}
-
-interface Layout {
-  readonly names: ReadonlyArray<string>
-  /** The index of the key column. */
-  readonly key: number
-  readonly delimiter: string
-  /** Whether the header has spaces around its delimiters. Those in the rows are then padding too. */
-  readonly isPadded: boolean
-}
-
-interface Column extends TextField {
-  readonly index: number
+function titlesOf(cells: ReadonlyArray<Cell>): ReadonlyArray<string> {
+  return cells
+    .slice(0, cells.findLastIndex(({ text }) => text !== "") + 1)
+    .map(({ text }) => withoutFormulaMark(text))
 }
 
 class Header {
-  readonly delimiter: string
-  readonly isPadded: boolean
-  readonly #names: ReadonlyArray<string>
-  readonly #key: number
-  readonly #skipped: ReadonlyArray<string>
-  readonly #class: number
-  readonly #numbers: NumberStyle
-  readonly #columns = new Map<ClassFields, ReadonlyArray<Column>>()
+  readonly layout: Layout
+  readonly #columns: Columns
+  readonly #options: InputOptions
+  readonly #warn: Warn
 
-  constructor({ names, key, delimiter, isPadded }: Layout, { decimal, skip = [] }: InputOptions) {
-    this.delimiter = delimiter
-    this.isPadded = isPadded
-    this.#names = names.slice(0, names.findLastIndex((name) => name !== "") + 1)
-    this.#key = key
-    this.#skipped = skip
-    this.#class = indexOfName(names, "class")
-    this.#numbers = decimal ?? (delimiter === "," ? "plain" : "either")
+  constructor(titles: ReadonlyArray<string>, layout: Layout, options: InputOptions, warn: Warn) {
+    const numbers = layout.delimiter === "," ? "plain" : "either"
+    this.layout = layout
+    this.#columns = new Columns(titles, { ...options, source: "csv", numbers, warn })
+    this.#options = options
+    this.#warn = warn
   }
 
-  rowOf(cells: ReadonlyArray<string>, line: number): InputRow | BadLine {
-    const names = this.#names
-    if (cells.length < names.length)
-      return { line, problem: `the row has only ${cells.length} of the header's ${names.length} columns` }
-    const stray = cells.findIndex((cell, index) => !names[index] && cell.trim() !== "")
-    if (stray >= 0) return { line, problem: `column ${stray + 1} has a value, but no name in the header` }
-    if (names.length > 1 && names.every((name, index) => name === cells[index]?.trim()))
-      return { line, problem: "the row repeats the header" }
-    const key = withoutFormulaMark(cells[this.#key] ?? "")
-    return {
-      line,
-      key,
-      type: cells[this.#class]?.trim(),
-      fieldsFor: (declared) => this.#fieldsOf(cells, declared),
+  /** psql ends its output with the number of rows. */
+  isFooter(cells: ReadonlyArray<Cell>): boolean {
+    const { delimiter, isPadded } = this.layout
+    return (
+      (delimiter === "|" || isPadded) && cells.length === 1 && /^\(\d+ rows?\)$/.test(cells[0]?.text ?? "")
+    )
+  }
+
+  rowOf(given: ReadonlyArray<Cell>, line: number): InputRow | BadLine {
+    const columns = this.#columns
+    const cells = given.map((cell, index) => this.#cellOf(cell, index, line))
+    const problem = this.#problemOf(cells)
+    if (problem !== undefined) return { line, problem }
+    const key = cells[columns.key]?.text ?? ""
+    const fieldsFor: InputRow["fieldsFor"] = (declared) => {
+      if (TOTAL.test(key))
+        throw new BadValue(`the row looks like a total. If ${quoted(key)} is a key, use JSON Lines`)
+      if (key !== key.trim())
+        throw new BadValue(`the key ${quoted(key)} has spaces around it. If they are meant, use JSON Lines`)
+      return columns.fieldsOf(cells, declared, line)
     }
+    return { line, key, type: cells[columns.class]?.text.trim(), fieldsFor }
   }
 
-  /** An empty cell is the empty string in a text field. It is null in a field without a type, and left out of any other. */
-  #fieldsOf(cells: ReadonlyArray<string>, declared: ClassFields): Fields {
-    const key = cells[this.#key] ?? ""
-    if (TOTAL.test(key))
-      throw new BadValue(`the row looks like a total. If ${quoted(key)} is a key, use JSON Lines`)
-    if (key !== key.trim())
-      throw new BadValue(`the key ${quoted(key)} has spaces around it. If they are meant, use JSON Lines`)
-    const columns = this.#columns.get(declared) ?? this.#columnsFor(declared)
-    const entries: Array<[string, unknown]> = []
-    for (const column of columns) {
-      const text = withoutFormulaMark(cells[column.index] ?? "")
-      if (text === "" && declared.typeOf(column.name) === undefined) entries.push([column.name, null])
-      else if (column.type === "string" || text.trim() !== "")
-        entries.push([column.name, valueOfText(text, column, this.#numbers)])
+  #cellOf({ kind, text }: Cell, index: number, line: number): Cell {
+    const { nulls = [], escapes } = this.#options
+    const isBare = kind === "bare" || (kind === "quoted" && this.layout.quotesAll)
+    if (isBare && index !== this.#columns.key && nulls.includes(text)) return { kind: "null", text: "" }
+    if (kind === "quoted" && this.#holdsRows(text, index))
+      this.#warn(line, "a cell holds lines that look like rows. Check that no quote is missing")
+    if (!this.#columns.isSkipped(index)) {
+      if (isBare && index !== this.#columns.key && nulls.length === 0 && LIKE_NULL.test(text))
+        this.#warn(line, `${text} is read as a value. If it stands for none, pass --null '${text}'`)
+      if (escapes === undefined && /\\([\\tnr"]|$)/.test(text) && !/^[[{]/.test(text))
+        this.#warn(line, "a backslash is read as text. If it starts an escape, pass --escapes backslash")
+      if (kind === "bare" && this.layout.hasQuotes && text.startsWith('"'))
+        this.#warn(line, "a cell goes on after its closing quote, so its quotes are read as text")
     }
-    return Object.fromEntries(entries)
+    const own = this.#columns.isMongo ? text.replace(/^ObjectId\(([\da-f]{24})\)$/, "$1") : text
+    return { kind: isBare ? "bare" : kind, text: withoutFormulaMark(own) }
   }
 
-  #columnsFor(declared: ClassFields): ReadonlyArray<Column> {
-    const known = columnsOf(declared.names)
-    const columns = this.#names.flatMap((title, index) => {
-      const { name, type } = splitTypedName(title)
-      const field = declared.names[indexOfName(known, name)]
-      const isOwn = index === this.#key || index === this.#class
-      if (title === "" || indexOfName(this.#skipped, title) >= 0) return []
-      if (isOwn && (field === undefined || foldedOf(title) === "key")) return []
-      return {
-        index,
-        name: field ?? name,
-        dialect: declared.dialect,
-        sample: declared.samples.get(field ?? name),
-        type: type ?? (field === undefined ? "string" : declared.typeOf(field)),
-      }
+  /** A lost quote and a later stray one form valid CSV. The cell then has the end of a row and the start of another. */
+  #holdsRows(text: string, index: number): boolean {
+    const firstEnd = endOfLine(text, 0)
+    if (firstEnd === text.length) return false
+    const { length } = this.#columns.titles
+    const countOf = (part: string): number => part.split(this.layout.delimiter, length + 1).length
+    const lastStart = Math.max(text.lastIndexOf("\n"), text.lastIndexOf("\r"))
+    return countOf(text.slice(0, firstEnd)) >= length - index && countOf(text.slice(lastStart)) > index
+  }
+
+  #problemOf(cells: ReadonlyArray<Cell>): string | undefined {
+    const { titles, key } = this.#columns
+    if (cells.length < titles.length)
+      return `the row has only ${cells.length} of the header's ${titles.length} columns`
+    const stray = cells.findIndex(({ text }, index) => {
+      if (titles[index] || index === key || this.#columns.isSkipped(index)) return false
+      return !(index === 0 ? /^\d*$/ : /^$/).test(text.trim()) // pandas and R number their rows
     })
-    const twice = columns.find((column) => columns.find(({ name }) => name === column.name) !== column)
-    if (twice !== undefined) throw new BadValue(`two columns are named ${quoted(twice.name)}`)
-    this.#columns.set(declared, columns)
-    return columns
+    if (stray >= 0)
+      return `column ${stray + 1} has a value, but no name in the header${stray < titles.length ? '. To leave it out, pass --skip ""' : ""}`
+    const isHeader = titles.length > 1 && titles.every((title, index) => title === cells[index]?.text.trim())
+    return isHeader ? "the row repeats the header" : undefined
   }
 }

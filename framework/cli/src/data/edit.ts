@@ -30,10 +30,9 @@ import {
   quoted,
   readingJson,
   sampleOf,
-  splitTypedName,
   typeOf,
-  valueOfText,
 } from "./value.ts"
+import { splitTypedName, valueOfText } from "./value-text.ts"
 
 interface EditOptions extends ProjectFlags {
   readonly type: string
@@ -139,7 +138,7 @@ function withAssignments(
       ? (declared.typeOf(name) ?? (text === "null" ? "JSON" : typeOf(fields[name])))
       : "string"
     const sample = declared.samples.get(name) ?? sampleOf(fields[name])
-    return [name, valueOfText(text, { name, type: type ?? own, dialect: declared.dialect, sample }, "plain")]
+    return [name, valueOfText(text, { name, type: type ?? own, dialect: declared.dialect, sample })]
   })
   return { ...fields, ...Object.fromEntries(values) }
 }

@@ -10,6 +10,7 @@ import { annotationsOf } from "./exact-state.ts"
 import { readRows } from "./input.ts"
 import { writeOutput } from "./output.ts"
 import { Snapshot, type SnapshotActor, type SnapshotFlags } from "./snapshot.ts"
+import { withLossWarnings } from "./table-losses.ts"
 import { writeTables } from "./tables.ts"
 import { jsonOfFields, quoted } from "./value.ts"
 
@@ -63,7 +64,7 @@ export async function exportActors(options: ExportOptions): Promise<void> {
       if (!isSqlite) return await writeLines((text) => handle.writeFile(text))
       using database = openSqlite(path)
       database.exec("PRAGMA journal_mode = MEMORY")
-      return await writeTables(database, snapshot, chunks(), classes)
+      return await writeTables(database, snapshot, withLossWarnings(chunks(), snapshot), classes)
     })
   const [first] = missing
   if (first !== undefined)

@@ -10,6 +10,7 @@ import { RowProgress } from "./progress.ts"
 import { type CheckOptions, RowCheck } from "./row-check.ts"
 import { Spool, type SpooledRow } from "./spool.ts"
 import { quoted } from "./value.ts"
+import { NAMED_TYPES, splitTypedName } from "./value-text.ts"
 
 interface ImportOptions extends CheckOptions, ProjectFlags {
   readonly dryRun: boolean
@@ -21,6 +22,13 @@ const LINES_SHOWN_MAX = 10
 
 /** Runs `lockstep import`. */
 export async function importActors(options: ImportOptions): Promise<void> {
+  const untyped = options.types?.find((text) => splitTypedName(text).type === undefined)
+  if (untyped !== undefined)
+    throw new Failure(
+      "usage",
+      printable(`--type takes a column and its type, such as zip:text, but is ${quoted(untyped)}.`),
+      `use one of the types ${[...NAMED_TYPES.keys()].join(", ")}; for the class, pass --class`,
+    )
   await using project = await LiveProject.open(options)
   announceTarget(project.address)
   using spool = new Spool()

@@ -1,6 +1,7 @@
 import { Failure } from "@lockstep/operator/text"
 import { printable } from "../terminal.ts"
 import type { ClassFields } from "./class-fields.ts"
+import type { DateStyle } from "./date-text.ts"
 import type { Fields } from "./value.ts"
 
 export interface InputOptions {
@@ -11,7 +12,19 @@ export interface InputOptions {
   readonly skip?: ReadonlyArray<string>
   readonly encoding?: string | undefined
   readonly decimal?: "point" | "comma" | undefined
+  readonly dates?: DateStyle | undefined
+  readonly escapes?: "backslash" | "none" | undefined
+  /** The texts that stand for null in CSV. */
+  readonly nulls?: ReadonlyArray<string>
+  /** The types of columns, such as `zip:text`. */
+  readonly types?: ReadonlyArray<string>
+  /** The class of all rows. */
+  readonly type?: string | undefined
+  readonly unchecked?: boolean
 }
+
+/** Reports a doubt about a line that is read nevertheless. */
+export type Warn = (line: number, doubt: string) => void
 
 /** One actor in a file. */
 export interface InputRow {
@@ -35,9 +48,6 @@ export interface BadLine {
 }
 
 export type InputChunks = AsyncGenerator<ReadonlyArray<InputRow | BadLine>>
-
-/** Bounds the memory for a file without line breaks, or with an open quote. */
-export const LINE_LENGTH_MAX = 16 * 1024 * 1024
 
 export function inputNameOf({ file }: InputOptions): string {
   return file === "-" ? "the input" : file

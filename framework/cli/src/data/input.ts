@@ -1,34 +1,36 @@
 import { createReadStream } from "node:fs"
 import { TextDecoder } from "node:util"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
-import { readCsv } from "./csv.ts"
-import { type InputChunks, type InputOptions, unreadable } from "./input-row.ts"
-import { readJsonLines } from "./json-lines.ts"
+import { CsvFormat } from "./csv.ts"
+import { type InputChunks, type InputOptions, unreadable, type Warn } from "./input-row.ts"
+import { JsonFormat } from "./json.ts"
+import { readRecords, RECORD_LENGTH_MAX } from "./records.ts"
 
 /** The number of leading bytes from which a file's encoding and format are detected. */
 const HEAD_BYTES = 64 * 1024
 
-/** Yields the rows of a JSON Lines or CSV file. Throws a `Failure` if the file as a whole is unreadable. */
-export async function* readRows(options: InputOptions): InputChunks {
+/** Yields the rows of a JSON or CSV file. Throws a `Failure` if the file as a whole is unreadable. */
+export async function* readRows(options: InputOptions, warn: Warn = () => undefined): InputChunks {
   const rest = decode(readBytes(options), options)
-  const head = (await rest.next()).value ?? ""
-  const first = head.trimStart()[0]
-  if (first === undefined)
-    throw unreadable(options, "is empty", "check the command or the program that wrote it")
-  const isListed = /^\[\r?\n\{.*\S/.test(head) // as lockstep sql --json prints its rows
-  if ((first === "[" && !isListed) || /^\s*\{\s*\n/.test(head))
-    throw unreadable(
-      options,
-      "is JSON, but not with one actor on each line",
-      `convert it: jq -c '${first === "[" ? ".[]" : "."}'`,
-    )
-  const from = async function* (start: string): AsyncGenerator<string> {
-    yield start
+  let [read, head] = ["", ""]
+  const texts = async function* (): AsyncGenerator<string> {
+    yield read
     yield* rest
   }
-  yield* first === "{" || isListed
-    ? readJsonLines(from(head), { ...options, isListed })
-    : readCsv(head, from, options)
+  try {
+    while (head === "") {
+      const { value } = await rest.next()
+      const problem = value === undefined ? "is empty" : "begins with more than 16 MiB of white space"
+      if (value === undefined || read.length > RECORD_LENGTH_MAX)
+        throw unreadable(options, problem, "check the command or the program that wrote it")
+      ;[read, head] = [read + value, value.trimStart()]
+    }
+    yield* /^[[{]/.test(head)
+      ? readRecords(texts(), new JsonFormat(head, options, warn), options)
+      : readRecords(texts(), new CsvFormat(options, warn), options)
+  } finally {
+    await rest.return(undefined)
+  }
 }
 
 /** The first chunk has at least `HEAD_BYTES`, unless it is the only one. */

@@ -9,7 +9,7 @@ export function* jsonOf(columns: ReadonlyArray<string>, rows: Iterable<Row>): Ge
     const values = row.map((cell) =>
       typeof cell === "bigint" && Number.isSafeInteger(Number(cell)) ? Number(cell) : cell,
     )
-    yield `${separator}{${columns.map((name, i) => `${JSON.stringify(name)}:${jsonTextOf(values[i])}`).join()}}`
+    yield `${separator}{${columns.map((name, i) => `${JSON.stringify(name)}:${exactTextOf(values[i])}`).join()}}`
     separator = ",\n"
   }
   yield separator === ",\n" ? "\n]\n" : "[]\n"
@@ -17,8 +17,16 @@ export function* jsonOf(columns: ReadonlyArray<string>, rows: Iterable<Row>): Ge
 
 export function* csvOf(columns: ReadonlyArray<string>, rows: Iterable<Row>): Generator<string> {
   yield `${columns.map(csvCellOf).join()}\n`
-  for (const row of rows)
-    yield `${row.map((cell) => (isNumeric(cell) ? String(cell) : csvCellOf(textOf(cell ?? "")))).join()}\n`
+  for (const row of rows) yield `${row.map(csvTextOf).join()}\n`
+}
+
+function csvTextOf(cell: SQLOutputValue): string {
+  if (cell === null || typeof cell === "bigint") return String(cell ?? "")
+  return isNumeric(cell) ? exactTextOf(cell) : csvCellOf(textOf(cell))
+}
+
+function exactTextOf(value: unknown): string {
+  return Object.is(value, -0) ? "-0" : jsonTextOf(value)
 }
 
 export function isNumeric(cell: SQLOutputValue): boolean {
@@ -32,10 +40,15 @@ export function textOf(cell: NonNullable<SQLOutputValue>): string {
 /** Matches text that a spreadsheet would run as a formula, and such text behind apostrophes. */
 const FORMULA = /^'*(\s*[=+@-]|[\t\r])/
 
-/** Returns text as a CSV cell. An apostrophe marks a formula as text. */
+/** Matches what other tools write for a missing value. */
+export const LIKE_NULL = /^(\\N|NULL|null|None|NaN|nan|NaT|NA|<NA>|#?N\/A)$/
+
+/** Returns text as a CSV cell. An apostrophe marks a formula as text, and quotes tell text from null. */
 export function csvCellOf(text: string): string {
   const safe = FORMULA.test(text) ? `'${text}` : text
-  return /[",;|\t\r\n]|^\s|\s$/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe
+  return /[",;|\t\r\n]|^\s|\s$|^$/.test(safe) || LIKE_NULL.test(safe)
+    ? `"${safe.replaceAll('"', '""')}"`
+    : safe
 }
 
 /** Removes the apostrophe that {@link csvCellOf} has added. */

@@ -20,6 +20,8 @@ export interface CheckOptions extends InputOptions {
 }
 
 const PROBLEMS_SHOWN_MAX = 20
+/** The check stops after this number of problems. */
+const PROBLEMS_MAX = 10_000
 
 /** The first pass of an import. A row that needs the class's code is checked by the replicas, and any other here. */
 export class RowCheck {
@@ -31,6 +33,7 @@ export class RowCheck {
   /** The first line with each problem, and the number of further ones. */
   readonly #problems = new Map<string, { readonly line: number; more: number }>()
   readonly #ignoredVersions = new Map<LiveClass, number>()
+  readonly #doubts = new Set<string>()
   #badLines = 0
   #exportedClass: string | undefined
 
@@ -42,7 +45,7 @@ export class RowCheck {
   /** Fills the spool, and returns the number of rows. Names the bad lines, and then throws a `Failure`. */
   async run(spool: Spool): Promise<number> {
     const progress = new RowProgress((count) => `Checked ${count} rows so far`)
-    for await (const rows of readRows(this.#options)) {
+    for await (const rows of readRows(this.#options, (line, doubt) => this.#warn(line, doubt))) {
       const [checked, asked] = [Array<SpooledRow>(), Array<Promise<unknown>>()]
       for (const row of rows)
         try {
@@ -56,9 +59,15 @@ export class RowCheck {
       spool.add(checked)
       await Promise.all(asked)
       progress.add(rows.length)
+      if (this.#badLines >= PROBLEMS_MAX)
+        throw this.#refusal(`its first ${formatCountOf(progress.count, "row")}`)
     }
-    for (const { first, last } of spool.duplicates()) this.#note(last, `line ${first} has the same key`)
-    if (this.#badLines > 0) throw this.#refusal(progress.count)
+    for (const { first, last, key } of spool.duplicates())
+      this.#note(
+        last,
+        first === last ? `two rows have the key ${quoted(key)}` : `line ${first} has the same key`,
+      )
+    if (this.#badLines > 0) throw this.#refusal(formatCountOf(progress.count, "row"))
     return progress.count
   }
 
@@ -162,12 +171,18 @@ export class RowCheck {
     else if (this.#problems.size < PROBLEMS_SHOWN_MAX) this.#problems.set(problem, { line, more: 0 })
   }
 
-  #refusal(rows: number): Failure {
+  #warn(line: number, doubt: string): void {
+    if (this.#doubts.has(doubt)) return
+    this.#doubts.add(doubt)
+    printStderr(printable(`Warning: first in line ${line}, ${doubt}.`))
+  }
+
+  #refusal(rows: string): Failure {
     for (const [problem, { line, more }] of [...this.#problems].toSorted(([, a], [, b]) => a.line - b.line))
       printStderr(printable(`Line ${line}${more === 0 ? "" : ` and ${formatCount(more)} more`}: ${problem}.`))
     return new Failure(
       "refused",
-      `${inputNameOf(this.#options)} has ${formatCountOf(this.#badLines, "problem")} in ${formatCountOf(rows, "row")}. Nothing was changed.`,
+      `${inputNameOf(this.#options)} has ${formatCountOf(this.#badLines, "problem")} in ${rows}. Nothing was changed.`,
       "correct these lines, or leave out a column with --skip; then run the command again",
     )
   }

@@ -30,10 +30,11 @@ export class Spool implements Disposable {
   }
 
   /** Yields the first and the last line of each actor that has several. */
-  *duplicates(): Generator<{ readonly first: number; readonly last: number }> {
-    const query = this.#database.prepare(`SELECT min(key + 0) AS first, max(key + 0) AS last
+  *duplicates(): Generator<{ readonly first: number; readonly last: number; readonly key: string }> {
+    const query = this.#database.prepare(`SELECT min(key + 0) AS first, max(key + 0) AS last, value
       FROM chunks, json_each(actors) GROUP BY value HAVING count(*) > 1 ORDER BY last`)
-    for (const { first, last } of query.iterate()) yield { first: Number(first), last: Number(last) }
+    for (const { first, last, value } of query.iterate())
+      yield { first: Number(first), last: Number(last), key: String(value).replace(/^\d+ /, "") }
   }
 
   *chunks(): Generator<ReadonlyArray<SpooledRow>> {

@@ -10,6 +10,7 @@ import { writeOutput } from "./output.ts"
 import { csvOf, isNumeric, jsonOf, type Row, textOf } from "./result-formats.ts"
 import { Snapshot, type SnapshotFlags } from "./snapshot.ts"
 import { confineQuery, isConsoleQuery } from "./sql-process.ts"
+import { withLossWarnings } from "./table-losses.ts"
 import { claim, shortNameOf, writeTables } from "./tables.ts"
 
 interface SqlOptions extends SnapshotFlags {
@@ -82,7 +83,8 @@ async function load(
   const named = snapshot.classNames.filter((name) => text?.includes(shortNameOf(name).toLowerCase()))
   const classes = named.length === 0 ? undefined : named
   const keys = text === undefined ? new Set<string>() : undefined
-  const chunks = snapshot.read({ classes, keys })
+  const actors = snapshot.read({ classes, keys })
+  const chunks = options.csv || options.json ? withLossWarnings(actors, snapshot, text) : actors
   await writeTables(database, snapshot, samples?.observe(chunks) ?? chunks, classes)
 }
 

@@ -100,7 +100,8 @@ function sqlValueOf(value: unknown): SQLInputValue {
   if (typeof value === "string" || value instanceof Uint8Array) return value
   if (typeof value === "boolean") return BigInt(value)
   if (typeof value === "bigint") return BigInt.asIntN(64, value) === value ? value : String(value)
-  if (typeof value === "number") return Number.isSafeInteger(value) ? BigInt(value) : value // SQLite stores NaN as NULL
+  if (typeof value === "number")
+    return Number.isSafeInteger(value) && !Object.is(value, -0) ? BigInt(value) : value // SQLite stores NaN as NULL
   return value instanceof Date ? value.toJSON() : stringifyJson(toJson(value, { exact: true, bare: true }))
 }
 
