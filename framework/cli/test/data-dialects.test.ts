@@ -59,7 +59,12 @@ it.each<[string, string, object, ReadOptions?]>([
     `[{"key":"a","sum":1e999,"vip":1,"tags":"[1]"}]`,
     { sum: Infinity, vip: true, tags: [1] },
   ],
-  ["mongoexport's CSV", `_id,sum\nObjectId(${ID}),+Inf`, { key: ID, sum: Infinity }, { keyColumn: "_id" }],
+  [
+    "mongoexport's CSV",
+    `_id,sum\nObjectId(${ID}),+Inf`,
+    { key: `ObjectId(${ID})`, sum: Infinity },
+    { keyColumn: "_id" },
+  ],
   [
     "mongoexport's JSON",
     `{"_id":{"$oid":"${ID}"},"sum":{"$numberDecimal":"1.50"},"big":{"$numberLong":"${big}"},"note":{"$date":{"$numberLong":"-5"}},"tags":[{"$numberDouble":"NaN"}],"photo":{"$binary":{"base64":"AQI=","subType":"00"}}}`,

@@ -50,7 +50,7 @@ export class Columns {
   /** The index of the class column, or -1. */
   readonly class: number
   /** Whether the titles are those of MongoDB's documents. */
-  readonly isMongo: boolean
+  readonly #isMongo: boolean
   readonly #options: ColumnOptions
   readonly #skipped: ReadonlyArray<boolean>
   readonly #byClass = new Map<ClassFields, ReadonlyArray<Column>>()
@@ -66,7 +66,7 @@ export class Columns {
     this.key = indexOfName(titles, keyColumn)
     const named = source === "csv" ? indexOfName(titles, "class") : titles.indexOf("class")
     this.class = this.isSkipped(named) && options.type !== undefined ? -1 : named
-    this.isMongo = source !== "query" && titles.includes("_id")
+    this.#isMongo = source !== "query" && titles.includes("_id")
   }
 
   isSkipped(index: number): boolean {
@@ -105,8 +105,7 @@ export class Columns {
       if (taken.has(name)) throw new BadValue(`two columns are named ${quoted(name)}`)
       taken.add(name)
       const type = asked[indexOfName(askedNames, name)]?.type ?? split.type
-      const own =
-        source === "json" && unchecked ? "any" : field === undefined ? "any" : declared.typeOf(field)
+      const own = (source === "json" && unchecked) || field === undefined ? "any" : declared.typeOf(field)
       return {
         index,
         name,
@@ -142,7 +141,7 @@ export class Columns {
   }
 
   #withoutTags(cell: Cell, { type }: Column): Cell {
-    if (type === "any" || (CONTAINERS.has(type) && !this.isMongo)) return cell
+    if (type === "any" || (CONTAINERS.has(type) && !this.#isMongo)) return cell
     if (cell.kind === "json") return cellOfJson(withoutMongoTags(cell.text))
     return type !== undefined && CONTAINERS.has(type) ? { ...cell, text: withoutMongoTags(cell.text) } : cell
   }

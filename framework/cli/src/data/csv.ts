@@ -144,8 +144,7 @@ class Header {
       if (kind === "bare" && this.layout.hasQuotes && text.startsWith('"'))
         this.#warn(line, "a cell goes on after its closing quote, so its quotes are read as text")
     }
-    const own = this.#columns.isMongo ? text.replace(/^ObjectId\(([\da-f]{24})\)$/, "$1") : text
-    return { kind: isBare ? "bare" : kind, text: withoutFormulaMark(own) }
+    return { kind: isBare ? "bare" : kind, text: withoutFormulaMark(text) }
   }
 
   /** A lost quote and a later stray one form valid CSV. The cell then has the end of a row and the start of another. */

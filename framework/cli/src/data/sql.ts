@@ -84,7 +84,8 @@ async function load(
   const classes = named.length === 0 ? undefined : named
   const keys = text === undefined ? new Set<string>() : undefined
   const actors = snapshot.read({ classes, keys })
-  const chunks = options.csv || options.json ? withLossWarnings(actors, snapshot, text) : actors
+  const chunks =
+    options.csv || options.json || isConsoleQuery() ? withLossWarnings(actors, snapshot, text) : actors
   await writeTables(database, snapshot, samples?.observe(chunks) ?? chunks, classes)
 }
 
