@@ -74,7 +74,7 @@ describe("a damaged journal", () => {
     rmSync(join(folder, third))
     const { texts } = await reopened(folder)
     expect(texts).toEqual(fifty.slice(0, Number(third.split(".")[1]) - 1))
-    expect(files(folder)).toHaveLength(2)
+    expect(files(folder).filter((name) => !name.includes(".damaged-at-"))).toHaveLength(2)
   })
 
   it("is set aside if it belongs to another log, and restored when the replica returns to that log", async () => {
