@@ -38,12 +38,15 @@ export class Project implements Disposable {
     return this.#spawn([this.#program, ...args])
   }
 
-  /** Like `start`, but the process gets a signal at the moment when it prints this text to stderr. */
+  /** Like `start`, but the process gets a signal at the moment when it prints this text, or sends it to a server. It prints the signal's name. */
   startSignalled([text, signal]: readonly [string, NodeJS.Signals], ...args: ReadonlyArray<string>) {
-    const hook = `const write = process.stderr.write.bind(process.stderr)
-process.stderr.write = (text, ...rest) => {
-  const result = write(text, ...rest)
-  if (String(text).includes(${JSON.stringify(text)})) process.kill(process.pid, "${signal}")
+    const hook = `import { Socket } from "node:net"
+const { write } = Socket.prototype
+Socket.prototype.write = function (data, ...rest) {
+  const result = write.call(this, data, ...rest)
+  if (!Buffer.from(data).includes(${JSON.stringify(text)})) return result
+  write.call(process.stderr, "${signal}\\n")
+  process.kill(process.pid, "${signal}")
   return result
 }`
     return this.#spawn([

@@ -19,13 +19,15 @@ export class SplitPending extends Error {
   }
 }
 
-/** A split that an operator has begun and not settled. Membership, builds, links and backups must wait for its end. */
+/** A split that an operator has begun and not settled. */
 export interface UnsettledSplit {
   /** The group that splits, which may be a linked one. */
   readonly group: string
   readonly to: number
   /** Whether messages, subscribers or new callers wait. Otherwise only the cleanup is missing. */
   readonly isBlocking: boolean
+  /** The group's number of partitions, if it has divided and its metadata still has the old one. */
+  readonly unpublishedPartitions: number | undefined
   readonly found: string
   readonly remedy: string
 }
@@ -78,28 +80,23 @@ export function unsettledSplitOf({
     group,
     to,
     isBlocking,
+    unpublishedPartitions: unpublished?.to,
     found: `the split of group ${group} into ${to} partitions has not finished${isBlocking ? ", so messages and subscribers may wait" : ""}`,
     remedy: "run lockstep apply, unless it is still running",
   }
 }
 
-/** Rejects with SplitPending if the replicas report an unsettled split. */
-export async function checkNoSplit(connection: Connection, descriptor: GroupDescriptor): Promise<void> {
-  const split = await findUnsettledSplit(connection, descriptor)
-  if (split !== undefined) throw new SplitPending(split)
-}
-
-/** Asks the group's replicas. An operator that may not ask them finds nothing. */
-export async function findUnsettledSplit(
+/** Asks the group's replicas. An operator that may not ask them gets no reports. */
+export async function askVoters(
   connection: Connection,
   { group, rosters }: GroupDescriptor,
-): Promise<UnsettledSplit | undefined> {
+): Promise<Pick<GroupDescriptor, "group" | "rosters"> & { readonly replicas: ReadonlyArray<ReplicaReport> }> {
   const reports = await ask(STATUS, { connection, group }, undefined, {
     timeoutMs: REPORT_TIMEOUT_MS,
     validate: (report) => (Array.isArray(report.partitions) && report.mode.kind !== "" ? report : undefined),
     isEnough: (answers) => rosters.every(({ voters }) => voters.every((voter) => answers.has(voter))),
   })
-  return unsettledSplitOf({ group, rosters, replicas: reports.values() })
+  return { group, rosters, replicas: [...reports.values()] }
 }
 
 /** Returns the number of equal reports that one correct replica is among. Most replicas state it truly. */

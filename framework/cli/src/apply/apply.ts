@@ -1,5 +1,5 @@
 import { invariant } from "@lockstep/core"
-import type { SplitRisks } from "@lockstep/operator"
+import { blockerIn, type SplitRisks, throwIfBlocked } from "@lockstep/operator"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import { describeReplicasWithoutTags, type GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { checkNames } from "../deployment/replica-selection.ts"
@@ -17,7 +17,7 @@ import { describeUnreadyReplicas } from "../deployment/readiness.ts"
 import { checkRoom } from "../deployment/room.ts"
 import { planServerRemovals, waitForServers } from "./servers.ts"
 import type { ApplyStep } from "./step.ts"
-import { checkNoUpgrade, planVoterChanges } from "./voters.ts"
+import { planVoterChanges } from "./voters.ts"
 import { planSplitting } from "./split.ts"
 
 interface ApplyOptions extends SplitRisks {
@@ -140,7 +140,7 @@ async function plan(
 ): Promise<ReadonlyArray<ApplyStep>> {
   const survey = surveys.find(({ group }) => group === deployment.manifest.group)
   invariant(survey !== undefined, "every existing group has been surveyed")
-  checkNoUpgrade(deployment, survey)
+  throwIfBlocked(blockerIn(survey, "apply", deployment.names))
   return [
     ...planLogGrowth(deployment, survey),
     ...planUncleanElections(deployment, survey, options),

@@ -9,7 +9,7 @@ import {
   UnsafeSetting,
   tagsObstacleOf,
 } from "@lockstep/nats"
-import { releaseSeeds, firstPlacementOf } from "@lockstep/operator"
+import { releaseSeeds, firstPlacementOf, checkUnblocked } from "@lockstep/operator"
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { CHECKPOINT_EVERY_BATCHES, purposeOf } from "@lockstep/runtime"
@@ -50,6 +50,7 @@ export async function planGroupCreation(
   const text = `create group ${group}: partitions ${partitions}${manifest.tags ? " with tags" : ""}, copies ${log.copies}, voters ${voters}`
   const streams = reservationsOf(manifest, partitions)
   if (startEmpty.includes(group)) {
+    await checkUnblocked(connection, "startEmpty", { groups: [group] })
     const run = async (): Promise<void> => {
       await retireSurvivors(
         connection,

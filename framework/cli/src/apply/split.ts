@@ -93,8 +93,8 @@ async function planWhenReady(
   deployment: Deployment,
   { dryRun, ...accepted }: SplitRisks & { readonly dryRun: boolean },
 ): Promise<SplitPlan> {
-  const { connection, manifest, timeoutMs } = deployment
-  const wanted = { ...accepted, partitions: manifest.partitions }
+  const { connection, manifest, names, timeoutMs } = deployment
+  const wanted = { ...accepted, names, partitions: manifest.partitions }
   const plan = (): Promise<SplitPlan> => planSplit(connection, GroupName(manifest.group), wanted)
   const findUnready = (): Promise<ReadonlyArray<string>> =>
     plan().then(

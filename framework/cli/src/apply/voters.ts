@@ -55,16 +55,6 @@ export async function planVoterChanges(
   return [{ text: `change the voters: ${changes.join(", ")}`, run }]
 }
 
-/** Throws a `Failure` while an upgrade changes the voters. */
-export function checkNoUpgrade(deployment: Deployment, survey: GroupStatusSnapshot): void {
-  if (survey.replicas.some(({ replica }) => isSurgeVoter(replica, deployment)))
-    throw new Failure(
-      "refused",
-      `lockstep upgrade is running: its temporary voter, ${SURGE_NAME}, responds. Nothing was changed.`,
-      "wait for the upgrade to end, then run lockstep apply again",
-    )
-}
-
 /** Whether `name` is the temporary voter of an upgrade. An older manifest may give that name to a replica. */
 export function isSurgeVoter(name: string, { manifest }: Deployment): boolean {
   return name === SURGE_NAME && isSurgeNameFree(manifest)

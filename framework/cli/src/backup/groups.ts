@@ -1,4 +1,5 @@
 import { type Connection, listGroups } from "@lockstep/nats"
+import { checkUnblocked } from "@lockstep/operator"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { findEvidenceOfGroup } from "../apply/lost-log.ts"
 import { retryWhileUnavailable } from "../deployment/deployment.ts"
@@ -46,6 +47,7 @@ export async function findGroupsToCopy(
     else names.push(name)
   }
   if (names.length === 0) throw copyFailure(selected.join(", "), "no replica responds")
+  await checkUnblocked(connection, "snapshot", { groups: names })
   const modes = await readLiveModes(manifest, names)
   return names.map((group) => {
     const mode = modes.get(group) ?? listedModes.get(group)

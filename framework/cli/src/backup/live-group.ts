@@ -75,6 +75,8 @@ export async function* readLiveGroup(
   let stage: ReturnType<typeof stageAfter> = "taken"
   try {
     yield* checkUndivided(snapshots(), { partitions, failure })
+    if ((await describeGroup(connection, group)).logIds[0] !== descriptor.logIds[0])
+      throw new SnapshotFailed("it was restored during the copy")
   } catch (cause) {
     stage = stageAfter(cause)
     throw cause

@@ -1,9 +1,10 @@
 import { type Connection, listGroups, openConnection, UnknownGroup } from "@lockstep/nats"
-import { MessagingRefused, MessagingUnconfirmed } from "@lockstep/operator"
+import { MessagingRefused, MessagingUnconfirmed, checkUnblocked } from "@lockstep/operator"
 import { GroupOutboxes } from "@lockstep/operator/readers"
 import { Failure, flagsOf } from "@lockstep/operator/text"
 import { type Address, announceTarget, DEFAULT_MANIFEST, resolveAddress } from "../deployment/address.ts"
 import { selectGroups } from "../deployment/group-selection.ts"
+import { MISSING_GROUP_ADVICE } from "../deployment/missing-group.ts"
 
 /** The flags that say which project a command is about. */
 export interface TargetOptions {
@@ -47,14 +48,14 @@ export async function withTarget(
       `there is no group ${JSON.stringify(options.group)}.`,
       `use one of these groups: ${names.join(", ")}`,
     )
+  await checkUnblocked(connection, "inspection", { groups: names.filter(isSelected) })
   const flags = suggestedFlagsOf(options, address)
-  const silent: Array<string> = []
+  const silent: Array<MessagingUnconfirmed | UnknownGroup> = []
   const groups = await Promise.all(
     names.map((name) =>
       GroupOutboxes.open(connection, name, options.timeoutMs).catch((cause: unknown) => {
         if (!(cause instanceof MessagingUnconfirmed || cause instanceof UnknownGroup)) throw cause
-        if (isSelected(name))
-          silent.push(cause instanceof UnknownGroup ? `group ${name} does not exist` : cause.problem)
+        if (isSelected(name)) silent.push(cause)
         return undefined
       }),
     ),
@@ -70,7 +71,12 @@ export async function withTarget(
     if (!cause.isAppended) throw new Failure("failed", `${cause.problem}.`, SILENCE_ADVICE)
     throw new Failure("unfinished", `${cause.problem}. The change may still take effect.`, SILENCE_ADVICE)
   }
-  if (silent.length > 0) throw new Failure("failed", `${silent.join("; ")}.`, SILENCE_ADVICE)
+  if (silent.length === 0) return
+  const problems = silent.map((one) =>
+    one instanceof UnknownGroup ? `group ${one.group} does not exist` : one.problem,
+  )
+  const isMissing = silent.some((one) => one instanceof UnknownGroup)
+  throw new Failure("failed", `${problems.join("; ")}.`, isMissing ? MISSING_GROUP_ADVICE : SILENCE_ADVICE)
 }
 
 const SILENCE_ADVICE = "start the replicas (lockstep status), then run the same command again"

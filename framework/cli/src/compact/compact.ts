@@ -59,7 +59,7 @@ async function remainsAfterCompacting(
   try {
     return (await compactGroupOver(connection, { group: manifest.group, ...options })).remains
   } catch (cause) {
-    if (cause instanceof UnknownGroup) return [describeMissingGroup(manifest).message]
+    if (cause instanceof UnknownGroup) return Object.values(describeMissingGroup(manifest))
     if (cause instanceof LogUnavailable) return [cause.detail]
     throw cause
   }

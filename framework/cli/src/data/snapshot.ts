@@ -9,6 +9,7 @@ import {
   rowContentsOf,
 } from "@lockstep/actor"
 import { decodeState, encode, encodeState, InvalidArgument } from "@lockstep/core"
+import { checkUnblocked } from "@lockstep/operator"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import { decodeBucket, exportedFieldsOf, modeFromRules, storedDocumentOf } from "@lockstep/replication"
 import { SnapshotFailed } from "@lockstep/runtime"
@@ -124,6 +125,7 @@ export class Snapshot implements AsyncDisposable {
     if (!isKnown) source.checkDescribed()
     for (const [group, hosted] of Map.groupBy(api.classes, (one) => one.group)) {
       if (isKnown && !hosted.some(({ name }) => classes.includes(name))) continue
+      await checkUnblocked(connection, "snapshot", { groups: [group] })
       const strictest = hosted.reduce((most, one) => (one.mode.quorum > most.mode.quorum ? one : most))
       try {
         const mode = modeFromRules(strictest.mode)

@@ -4,7 +4,10 @@ import type { Manifest } from "../manifest/manifest.ts"
 
 /** What to do about a group whose log has disappeared. */
 export const LOST_LOG_ADVICE =
-  "check that the servers have their data disks. If the log is lost, run lockstep restore FILE, or lockstep restore --from-replicas (docs/operating/backup.md)"
+  "if lockstep restore is running, wait for it, and if it was interrupted, run it again. Otherwise check that the servers have their data disks. If the log is lost, run lockstep restore FILE, or lockstep restore --from-replicas (docs/operating/backup.md)"
+
+/** What to do about a missing group that may never have existed. */
+export const MISSING_GROUP_ADVICE = `for a new group, run lockstep apply. If the group has existed: ${LOST_LOG_ADVICE}`
 
 /** Explains that the manifest's group is not on the servers, and says what to do. */
 export function describeMissingGroup(manifest: Manifest): {
@@ -19,7 +22,7 @@ export function describeMissingGroup(manifest: Manifest): {
     }
   return {
     message: `group ${group} does not exist on the NATS servers.`,
-    next: `for a new group, run lockstep apply. If the group has existed, ${LOST_LOG_ADVICE}`,
+    next: MISSING_GROUP_ADVICE,
   }
 }
 

@@ -2,6 +2,7 @@ import { resolve } from "node:path"
 import { type ActorClass, defineActor, idempotencyKeysOf, rowContentsOf } from "@lockstep/actor"
 import { GroupName, invariant, partitionOf } from "@lockstep/core"
 import { describeGroup } from "@lockstep/nats"
+import { blockerIn, throwIfBlocked } from "@lockstep/operator"
 import {
   downloadLatestSnapshot,
   findRecordings,
@@ -47,6 +48,7 @@ export async function rescueActors(options: RescueOptions): Promise<void> {
     const types = new Set(classes.actors.map((one) => defineActor(one).type))
     const actors = (old || classes).actors.filter((one) => types.has(defineActor(one).type))
     const survey = await deployment.survey()
+    throwIfBlocked(blockerIn(survey, "snapshot"))
     const partitions = votingPartitionsOf({ connection, mode: classes.mode, survey })
     const sources = new RescueSources(options.from, await describeGroup(connection, GroupName(survey.group)))
     const found = await findErasures(partitions, actors, sources).catch((cause: unknown) => {

@@ -1,7 +1,14 @@
 import { actorRowId, OUTBOX_CLASS } from "@lockstep/actor"
 import { bucketOf, GroupName, type Partitioning } from "@lockstep/core"
-import { type Connection, describeGroup, GroupMismatch, UnknownGroup } from "@lockstep/nats"
+import {
+  type Connection,
+  describeGroup,
+  type GroupDescriptor,
+  GroupMismatch,
+  UnknownGroup,
+} from "@lockstep/nats"
 import { MessagingRefused, MessagingUnconfirmed, readOutboxes } from "@lockstep/operator"
+import { askVoters, unsettledSplitOf } from "@lockstep/operator/readers"
 import { formatCountOf } from "@lockstep/operator/text"
 import {
   changeStoredLinks,
@@ -34,7 +41,7 @@ export async function withCurrentLinks(
   const others = new Map<string, Partitioning>()
   for (const name of groupNamesOf(manifest).filter((one) => targets.every((target) => target.name !== one))) {
     const live = await findGroup(connection, name)
-    others.set(name, live ?? manifestOfGroup(manifest, name))
+    others.set(name, live === undefined ? manifestOfGroup(manifest, name) : await presentOf(connection, live))
     for (const target of live === undefined ? [] : targets)
       if (target.saved.partitions > 1 && linkedGroupsOf(manifest, name).includes(target.name))
         await checkSender(connection, name, target)
@@ -59,7 +66,13 @@ export async function withCurrentLinks(
   }
 }
 
-function findGroup(connection: Connection, name: string): Promise<Partitioning | undefined> {
+/** An interrupted split may have divided the group before its metadata says so. */
+async function presentOf(connection: Connection, group: GroupDescriptor): Promise<Partitioning> {
+  const split = unsettledSplitOf(await askVoters(connection, group))
+  return { ...group, partitions: split?.unpublishedPartitions ?? group.partitions }
+}
+
+function findGroup(connection: Connection, name: string): Promise<GroupDescriptor | undefined> {
   return describeGroup(connection, GroupName(name)).catch((cause: unknown) => {
     if (cause instanceof UnknownGroup || cause instanceof GroupMismatch) return undefined
     throw cause

@@ -1,4 +1,5 @@
 import { type Connection, deleteStream, listGroups, openConnection } from "@lockstep/nats"
+import { checkUnblocked } from "@lockstep/operator"
 import { erasedActorsIn, erasedNameOf } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
@@ -19,6 +20,7 @@ import { warnOfForgottenGroups } from "../deployment/live-groups.ts"
 import { deferInterruption } from "../deployment/interruption.ts"
 import { checkRoom } from "../deployment/room.ts"
 import { checkNames, selectNames } from "../deployment/replica-selection.ts"
+import { groupNamesOf } from "../manifest/manifest.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import type { Project } from "../project/project.ts"
 import { print, printStderr } from "../subcommand.ts"
@@ -65,11 +67,8 @@ export async function restore(options: RestoreOptions): Promise<void> {
   checkFlags(options)
   const { file, timeoutMs } = options
   const project = await Deployment.readProject(options.manifest)
-  checkNames(
-    "--without",
-    options.without,
-    project.manifest.replicas.map(({ name }) => name),
-  )
+  const names = project.manifest.replicas.map(({ name }) => name)
+  checkNames("--without", options.without, names)
   const archive = file === undefined ? undefined : await verify(await openArchiveSource(file))
   const operator = { ...operatorConnectionOptionsOf(project.manifest), name: "lockstep-restore" }
   // The servers may have been started just now.
@@ -78,6 +77,7 @@ export async function restore(options: RestoreOptions): Promise<void> {
   )
   const existing = await retryWhileUnavailable(timeoutMs, () => listGroups(connection))
   if (archive === undefined && options.groups.length === 0) warnOfForgottenGroups(project.manifest, existing)
+  await checkUnblocked(connection, "restore", { groups: groupNamesOf(project.manifest), names })
   const plan = await (archive === undefined
     ? planRebuild(connection, project, options)
     : planFromArchive(connection, project, { ...options, archive }))

@@ -11,14 +11,13 @@ import {
   readStreamInfo,
   seedStreamName,
   streamName,
-  tryLockStream,
   readGroupLogs,
   tagsObstacleOf,
 } from "@lockstep/nats"
-import { SeedWriter } from "@lockstep/operator"
+import { lockOperation, SeedWriter } from "@lockstep/operator"
 import type { StreamChange } from "@lockstep/operator/readers"
 import { encodeCheckpointRequest, decodeBucket } from "@lockstep/replication"
-import { checkClassShapes, possibleGroupsOf, type SnapshotRecord, until } from "@lockstep/runtime"
+import { checkClassShapes, possibleGroupsOf, type SnapshotRecord } from "@lockstep/runtime"
 import { Failure, formatCountOf } from "@lockstep/operator/text"
 import { createLogs } from "../apply/logs.ts"
 import type { ArchivedGroup } from "../backup/archive.ts"
@@ -145,9 +144,7 @@ export class RestoreTarget {
   /** Creates the seed stream, and keeps other restores out until disposal. Throws a `Failure` if one is running. */
   async begin(): Promise<Disposable> {
     await createSeedStream(this.#connection, this.name, this.group.manifest.log.copies)
-    const wanted = { stream: seedStreamName(this.name), name: "lockstep-restore" }
-    const unlocked = { [Symbol.dispose]: () => undefined } // the seeds wait for an unavailable stream
-    const lock = await until(() => tryLockStream(this.#connection, wanted).catch(() => unlocked), LOCK_WAIT)
+    const lock = await lockOperation(this.#connection, this.name, "restoring")
     if (lock !== undefined) return lock
     throw refusal(`another restore of group ${this.name} is running.`, "wait for its end")
   }
@@ -221,8 +218,6 @@ export class RestoreTarget {
 }
 
 const APPEND_ATTEMPTS_MAX = 10
-/** The servers take a moment to notice that the holder of a lock has died. */
-const LOCK_WAIT = { timeoutMs: 3000, intervalMs: 200 }
 
 /** Finds the saved group's settings and classes in the project. Throws a `Failure` if they do not fit. */
 function matchProject(project: Project, saved: ArchivedGroup): ProjectGroup {

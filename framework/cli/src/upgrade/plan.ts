@@ -1,11 +1,7 @@
 import { type ActorClass, defineActor } from "@lockstep/actor"
 import { UnknownGroup } from "@lockstep/nats"
-import {
-  type GroupStatusSnapshot,
-  describeStuckCall,
-  stuckCallsOf,
-  unsettledSplitOf,
-} from "@lockstep/operator/readers"
+import { blockerIn, throwIfBlocked } from "@lockstep/operator"
+import { type GroupStatusSnapshot, describeStuckCall, stuckCallsOf } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import {
   type CandidateBuild,
@@ -16,6 +12,7 @@ import {
 } from "@lockstep/runtime"
 import type { Deployment } from "../deployment/deployment.ts"
 import { findReplicaReport, hasExactlyTheseVoters } from "../deployment/readiness.ts"
+import { describeMissingGroup, isGroupRecorded } from "../deployment/missing-group.ts"
 import { isSurgeVoter } from "../apply/voters.ts"
 import type { UpgradeTarget } from "./target.ts"
 import { printable } from "../terminal.ts"
@@ -49,6 +46,9 @@ export async function planUpgrade({ groups, release }: UpgradeTarget): Promise<U
     groups.map(async (deployment): Promise<ReadonlyArray<GroupUpgrade>> => {
       const before = await deployment.survey().catch((cause: unknown) => {
         if (!(cause instanceof UnknownGroup)) throw cause
+        const { message, next } = describeMissingGroup(deployment.manifest)
+        if (isGroupRecorded(deployment.manifest))
+          throw new Failure("refused", `${message} Nothing was changed.`, next)
       })
       if (before === undefined) return []
       const name = process.env["LOCKSTEP_BUILD"] || undefined
@@ -124,9 +124,7 @@ export function newcomersOf({ deployment, before, isPlaced }: GroupUpgrade): Rea
 export function checkRollable(group: GroupUpgrade): void {
   const { deployment, before, label } = group
   const { mode } = deployment.classes
-  const split = unsettledSplitOf(before)
-  if (split !== undefined)
-    throw refusal(printable(split.found), `${split.remedy}. Then run the same command again`)
+  throwIfBlocked(blockerIn(before, "upgrade"))
   if (group.isPlaced) checkPool(group)
   else checkVoters(group)
   const [stuck] = stuckCallsOf(before).map(describeStuckCall)

@@ -1,3 +1,4 @@
+import { blockerIn } from "@lockstep/operator"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { partitionReportIn } from "@lockstep/runtime"
 import { activeBuildIdsOf, describeUnreadyReplicas, findReplicaReport } from "../deployment/readiness.ts"
@@ -5,7 +6,7 @@ import { print } from "../subcommand.ts"
 import type { GroupWatch, SurveyedGroup } from "./group-watch.ts"
 import { type GroupUpgrade, previousReleaseOf, runsTarget } from "./plan.ts"
 import type { Restarter } from "./restart.ts"
-import { describeOtherUpgrade, SurgeVoter } from "./surge.ts"
+import { SurgeVoter } from "./surge.ts"
 import type { UpgradeTarget } from "./target.ts"
 import { hasLeftovers, replaceVoters, setVoters } from "./voters.ts"
 
@@ -33,7 +34,10 @@ export class Rollout {
 
   async run(): Promise<void> {
     const { watch } = this.#options
-    const obstacles = await watch.waitFor((all) => [...describeOtherUpgrade(all), ...this.#obstaclesIn(all)])
+    const obstacles = await watch.waitFor((all) => [
+      ...new Set(all.flatMap(describeOtherUpgrade)),
+      ...this.#obstaclesIn(all),
+    ])
     if (obstacles !== undefined)
       throw new Failure("refused", `${obstacles}. No replica was restarted.`, "lockstep status")
     const failure = await this.#change().then(() => undefined, errorMessageOf)
@@ -116,6 +120,11 @@ export class Rollout {
       `check the output of the replica named above. ${restarter.advice}To continue the upgrade, run lockstep upgrade again. To roll back, ${rollback}`,
     )
   }
+}
+
+function describeOtherUpgrade({ group, survey }: SurveyedGroup): ReadonlyArray<string> {
+  const blocker = blockerIn(survey, "rollout", group.deployment.names)
+  return blocker === undefined ? [] : [`another ${blocker.found}`]
 }
 
 /** Returns the replicas that do not run the target, in restart order: unready replicas first, primaries last. */

@@ -3,7 +3,6 @@ import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { errorMessageOf } from "@lockstep/operator/text"
 import { isClassShapeArray, type ReplicaReport, replicaSupports } from "@lockstep/runtime"
 import { describeUnreadyReplicas, findReplicaReport } from "../deployment/readiness.ts"
-import { isSurgeVoter } from "../apply/voters.ts"
 import { loginFilesOf } from "../keys/login.ts"
 import { isSurgeNameFree, SURGE_HOLDER, SURGE_NAME } from "../keys/permissions.ts"
 import { printStderr } from "../subcommand.ts"
@@ -152,14 +151,6 @@ export function chooseSurgeGroups(
     : `a replica of the manifest has the name ${SURGE_NAME}`
   printStderr(`Upgrading without a temporary voter, because ${why} (docs/operating/upgrade.md). ${PAUSE}`)
   return []
-}
-
-/** Returns a message if the surge voter of another upgrade runs. */
-export function describeOtherUpgrade(all: ReadonlyArray<SurveyedGroup>): ReadonlyArray<string> {
-  const responds = all.some(({ group, survey }) =>
-    survey.replicas.some(({ replica }) => isSurgeVoter(replica, group.deployment)),
-  )
-  return responds ? [`another lockstep upgrade is running: its temporary voter, ${SURGE_NAME}, responds`] : []
 }
 
 /** Whether, at some step of a rolling restart, neither build would have a quorum. */

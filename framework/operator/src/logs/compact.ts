@@ -7,6 +7,7 @@ import {
   type GroupDescriptor,
   type LogRef,
   openConnection,
+  readPartitionCount,
   readStreamInfo,
   seedStreamName,
   streamName,
@@ -14,6 +15,7 @@ import {
 import { encodeCompactionRequest, encodeLogPadding, type ReplicationMode } from "@lockstep/replication"
 import { ask, OFFER, STATUS } from "@lockstep/runtime"
 import { releaseSeeds } from "../backup/seed-writer.ts"
+import { findBlocker } from "../unfinished.ts"
 import { appendAsOperator, findLaggingServers, PADDING_BYTES, padLog, padSeeds } from "./log-padding.ts"
 import { findTruncationObstacle, truncateUnlessNeeded } from "./guarded-truncation.ts"
 import { readCertificates } from "./log-certificates.ts"
@@ -115,7 +117,8 @@ class GroupCompaction {
   /** Returns the reasons why the erasure is incomplete. */
   async run(): Promise<ReadonlyArray<string>> {
     const { group, partitions } = this.#group
-    if (!(await this.#findReplicas())) return [...this.#remains, "nothing was compacted"]
+    if (!(await this.#isUndivided()) || !(await this.#findReplicas()))
+      return [...this.#remains, "nothing was compacted"]
     const logs = Array.from({ length: partitions }, (_, index) => ({ group, partition: Partition(index) }))
     // In the other modes, the log holds no data of actors.
     if (this.#mode.traits.executes !== "all") for (const log of logs) await this.#compactReplicas(log)
@@ -126,7 +129,18 @@ class GroupCompaction {
       for (const log of logs) await this.#compactLog(log, starts[log.partition] ?? 0)
     }
     await this.#eraseSeeds()
+    await this.#isUndivided()
     return [...this.#remains]
+  }
+
+  /** A split copies actors into partitions that this compaction does not know. */
+  async #isUndivided(): Promise<boolean> {
+    const [connection, { group, partitions }] = [this.#connection, this.#group]
+    const blocker = await findBlocker({ connection, group }, "compaction")
+    if (blocker !== undefined) this.#remains.add(`${blocker.found}: ${blocker.remedy}`)
+    if ((await readPartitionCount(connection, group)) !== partitions)
+      this.#remains.add("the group has split meanwhile")
+    return blocker === undefined
   }
 
   async #eraseSeeds(): Promise<void> {

@@ -34,7 +34,7 @@ import {
   newerRoster,
 } from "./roster-commit.ts"
 import { holdUncleanElections } from "./unclean-election.ts"
-import { checkNoSplit } from "../split-state.ts"
+import { checkReconfigurable } from "../unfinished.ts"
 
 /** Options for {@link changeMembership}. */
 export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name"> {
@@ -193,7 +193,7 @@ export async function changeMembership(options: ChangeMembershipOptions): Promis
     const logs = rosters.map((_, index) => ({ group, partition: Partition(index) }))
     if (move !== undefined) await carryOutPlacement(connection, move, { deadlineMs })
     else if (mode.uses.includes("log")) {
-      await checkNoSplit(connection, descriptor)
+      await checkReconfigurable(connection, descriptor)
       const change = (): Promise<void> => changeVoters(connection, logs, { wanted, mode, group, rosters })
       // Only replicas that store shards take a checkpoint for a new roster.
       if (mode.storage === "shards") {

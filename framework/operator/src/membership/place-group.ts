@@ -10,7 +10,6 @@ import {
   readStreamInfo,
   recordPlacement,
   streamName,
-  tryLockStream,
 } from "@lockstep/nats"
 import { planPrimaries } from "@lockstep/replication"
 import {
@@ -28,7 +27,7 @@ import { movePartition, PlacementUnfinished } from "./partition-move.ts"
 import { planVoters, type Pool } from "./pool.ts"
 import { MoveRefused } from "./rebalance.ts"
 import { holdUncleanElections } from "./unclean-election.ts"
-import { checkNoSplit } from "../split-state.ts"
+import { checkReconfigurable, lockOperation } from "../unfinished.ts"
 
 /** Options for {@link placeGroup}. */
 export interface PlaceGroupOptions extends Omit<ConnectionOptions, "name">, Pool {
@@ -97,8 +96,6 @@ export interface PlacementPlan {
 }
 
 const DEADLINE_MS = 120_000
-/** Long enough for the servers to notice that the last holder has gone. */
-const LOCK_WAIT = { timeoutMs: 3000, intervalMs: 200 }
 const CONCURRENT_MOVES_MAX = 8
 
 /**
@@ -218,9 +215,7 @@ export async function spreadPrimaries(
 
 /** Two operators with different pools would undo each other's moves. Safety does not depend on this lock. */
 async function lockPlacement(connection: Connection, { group, moves }: PlacementPlan): Promise<Disposable> {
-  const wanted = { stream: streamName(group.group, Partition(0)), name: "lockstep-place" }
-  const unlocked = { [Symbol.dispose]: () => undefined } // the moves wait for an unavailable log
-  const lock = await until(() => tryLockStream(connection, wanted).catch(() => unlocked), LOCK_WAIT)
+  const lock = await lockOperation(connection, group.group, "placing")
   if (lock !== undefined) return lock
   throw new PlacementUnfinished(
     moves[0]?.partition ?? Partition(0),
@@ -237,7 +232,7 @@ async function checkReplicas(
     group.group,
     moves.flatMap(({ voters, leaving }) => voters.concat(leaving)),
   )
-  await checkNoSplit(connection, group)
+  await checkReconfigurable(connection, group)
   for (const { partition, voters, joining, leaving } of moves) {
     const obstacles = [...voters, ...leaving].flatMap((replica) => {
       const report = reports.get(replica)

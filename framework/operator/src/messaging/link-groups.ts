@@ -10,7 +10,8 @@ import {
 import type { Link, OutboxChange } from "@lockstep/replication"
 import { enableWorkflows, checkSupport } from "./enable-workflows.ts"
 import { changeOutbox, MessagingRefused, noMessagingError, readGroupProfile, readOutboxes } from "./outbox.ts"
-import { checkNoSplit, findUnsettledSplit } from "../split-state.ts"
+import { askVoters, unsettledSplitOf } from "../split-state.ts"
+import { checkReconfigurable } from "../unfinished.ts"
 
 /** Options for {@link linkGroups}. */
 export interface LinkGroupsOptions extends Omit<ConnectionOptions, "name"> {
@@ -98,7 +99,7 @@ export async function describeLinks(
         deadlineMs,
       )
       if (!usesMessaging) throw noMessagingError(group)
-      await checkNoSplit(connection, descriptor)
+      await checkReconfigurable(connection, descriptor)
       return { link: { group, partitions, ...(tags && { tags }), quorum, classes }, hasWorkflows }
     }),
   )
@@ -139,7 +140,7 @@ export async function prepareLinkChange(
     const known = current.find(({ group }) => group === link.group)?.partitions ?? 0
     if (known <= link.partitions) return link
     const descriptor = await describeGroup(connection, link.group)
-    const split = await findUnsettledSplit(connection, descriptor)
+    const split = unsettledSplitOf(await askVoters(connection, descriptor))
     return { ...link, partitions: split?.group === link.group ? known : descriptor.partitions }
   })
   return linkChangeOf(current, await Promise.all(checked))

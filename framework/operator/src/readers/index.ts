@@ -88,7 +88,7 @@ export {
   type TableCell,
 } from "./status/tables.ts"
 export type { RunChange } from "../run-change.ts"
-export { unsettledSplitOf } from "../split-state.ts"
+export { askVoters, unsettledSplitOf } from "../split-state.ts"
 export { salvageNoticesOf } from "./status/salvages.ts"
 export {
   downloadLatestSnapshot,

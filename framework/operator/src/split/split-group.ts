@@ -25,6 +25,7 @@ import {
   type SplitStep,
 } from "@lockstep/replication"
 import { checkSplitRoom, planSplit, type SplitPlan, type SplitRisks } from "./split-plan.ts"
+import { lockOperation } from "../unfinished.ts"
 import { SplitSurvey } from "./split-survey.ts"
 
 /** Options for {@link splitGroup}. */
@@ -120,6 +121,7 @@ export async function carryOutSplit(
   options: CarryOutOptions,
 ): Promise<void> {
   const { group } = plan.group
+  using _ = await lockOperation(connection, group, "placing") // operators of splits may overlap
   try {
     if (plan.to > plan.from) await fitSplitLogs(connection, group, plan.to)
     if (plan.to > plan.from || plan.isUnsettled) await runWatchedSteps(connection, plan, options)

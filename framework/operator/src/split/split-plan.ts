@@ -17,6 +17,7 @@ import {
   STATUS,
 } from "@lockstep/runtime"
 import { agreedSplitsIn, quorumIn } from "../split-state.ts"
+import { blockerIn } from "../unfinished.ts"
 
 /**
  * A group cannot get the wanted number of partitions now.
@@ -96,11 +97,15 @@ const PAUSE_COSTS = {
 }
 const REPORT_TIMEOUT_MS = 5000
 
-/** Checks that a group can get this many partitions. Changes nothing. Rejects with SplitRefused. */
+/** Checks that a group can get this many partitions. `names` are the manifest's replicas. Changes nothing. Rejects with SplitRefused. */
 export async function planSplit(
   connection: Connection,
   name: GroupName,
-  { partitions: to, ...accepted }: SplitRisks & { readonly partitions: number },
+  {
+    partitions: to,
+    names,
+    ...accepted
+  }: SplitRisks & { readonly partitions: number; readonly names?: ReadonlyArray<string> },
 ): Promise<SplitPlan> {
   const group = await describeGroup(connection, name)
   checkSigningKey(connection.key, group, "operator")
@@ -126,7 +131,7 @@ export async function planSplit(
     throw new SplitRefused(name, found)
   }
   for (const [one, ownReports] of [[group, reports] as const, ...others]) {
-    const [found] = obstaclesOf(one, ownReports, name)
+    const [found] = obstaclesOf(one, ownReports, { splitting: name, names })
     if (found !== undefined) refuse(found)
   }
   const oldCallers = agreedNamesIn(reports, (report) => report.oldCallers ?? [])
@@ -182,8 +187,10 @@ function checkCount({ group }: GroupDescriptor, from: number, to: number): void 
 function* obstaclesOf(
   { group, rosters }: GroupDescriptor,
   reports: Reports,
-  splitting: GroupName,
+  { splitting, names }: { readonly splitting: GroupName; readonly names: ReadonlyArray<string> | undefined },
 ): Generator<Pick<SplitRefused, "reason" | "problem" | "remedy">> {
+  const blocker = blockerIn({ group, rosters, replicas: [...reports.values()] }, "split", names)
+  if (blocker !== undefined) yield { reason: "unfit", problem: blocker.found, remedy: blocker.remedy }
   const of = group === splitting ? "" : ` of the linked group ${group}`
   for (const report of group === splitting ? reports.values() : [])
     if (report.splitObstacle !== undefined)
@@ -213,13 +220,6 @@ function* obstaclesOf(
         remedy: "see lockstep status, and let all replicas run the same code",
       }
   }
-  const all = [...reports.values()].flatMap(({ partitions }) => partitions)
-  if (all.some(({ messaging }) => messaging?.settings.isPaused || messaging?.settings.leases !== undefined))
-    yield {
-      reason: "unfit",
-      problem: `the channels of group ${group} are paused`,
-      remedy: "resume them, or wait for the backup to end",
-    }
 }
 
 /** Actors, timers and runs are divided among the children, but each child loads a copy of all kept events. */

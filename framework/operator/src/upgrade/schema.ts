@@ -32,7 +32,7 @@ import {
   takeClassCensus,
   until,
 } from "@lockstep/runtime"
-import { checkNoSplit } from "../split-state.ts"
+import { checkReconfigurable } from "../unfinished.ts"
 
 /** Options for {@link upgradeSchema}. */
 export interface UpgradeOptions extends Omit<ConnectionOptions, "name"> {
@@ -170,7 +170,7 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
   try {
     const descriptor = await describeGroup(connection, group)
     checkSigningKey(connection.key, descriptor, "operator")
-    await checkNoSplit(connection, descriptor)
+    await checkReconfigurable(connection, descriptor)
     const { holders: needed, quorum } = quorumSizesOf(options.actors, descriptor)
     const { deadlineMs = 60_000 } = options
     // Use the roster in the log: a removed replica must not count, even if the stream metadata still lists

@@ -13,6 +13,7 @@ import {
   type Unanswered,
 } from "@lockstep/runtime"
 import { errorMessageOf, Failure } from "../../text/failure.ts"
+import { checkUnblocked } from "../../unfinished.ts"
 import type { GroupStatusQueryOptions } from "../status/survey.ts"
 import { ANSWER_SCHEMAS, type OperatorQuestion } from "./answers.ts"
 import { compareCopies } from "./comparison.ts"
@@ -70,7 +71,7 @@ class GroupInspector implements Inspector {
       const snapshots = answers.map(({ replica, answer }) => Object.assign(answer.actor, { replica }))
       return { group: group.group, partition, type, key, ...compareCopies(snapshots, unread) }
     }
-    const first = await this.#ask(group, partition, { _tag: "Actor", type, key })
+    const first = await this.#ifUndivided(this.#ask(group, partition, { _tag: "Actor", type, key }))
     const [inspection, times] = [compare(first), first.answers.flatMap(({ answer }) => answer.logMs ?? [])]
     if (inspection.verdict !== "unsettled" || times.length === 0) return inspection
     // The median, because a faulty replica may name any time.
@@ -89,8 +90,8 @@ class GroupInspector implements Inspector {
     const limit = Math.max(1, Math.min(KEYS_MAX, Math.floor(range.limit ?? 100) || 1))
     const group = await this.#describe()
     const question = { _tag: "Keys", type, prefix, after, limit: limit + 1 } as const
-    const pages = await Promise.all(
-      group.rosters.map((_, index) => this.#keysIn(group, Partition(index), question)),
+    const pages = await this.#ifUndivided(
+      Promise.all(group.rosters.map((_, index) => this.#keysIn(group, Partition(index), question))),
     )
     const keys = [...new Set(pages.flat().flatMap((page) => page.keys))].toSorted()
     const counted = pages.reduce((sum, all) => sum + Math.max(...all.map(({ total }) => total)), 0)
@@ -152,6 +153,12 @@ class GroupInspector implements Inspector {
       )
     }
     return group
+  }
+
+  /** A divided partition keeps outdated copies of the actors that have moved. */
+  async #ifUndivided<Result>(reading: Promise<Result>): Promise<Result> {
+    const check = checkUnblocked(this.#connection, "inspection", { groups: [this.#options.group] })
+    return (await Promise.all([reading, check]))[0]
   }
 
   /** Asks one replica after another, until one has all actors of the partition. */

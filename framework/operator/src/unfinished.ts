@@ -1,0 +1,176 @@
+import { GroupName, Partition, type Roster, SURGE_REPLICA } from "@lockstep/core"
+import {
+  type Connection,
+  describeGroup,
+  type GroupDescriptor,
+  seedStreamName,
+  streamName,
+  tryLockStream,
+} from "@lockstep/nats"
+import { type ReplicaReport, until } from "@lockstep/runtime"
+import { askVoters, SplitPending, unsettledSplitOf } from "./split-state.ts"
+import { Failure } from "./text/index.ts"
+
+/**
+ * The operations that each activity must wait for. It works beside all others. A restore that has deleted a group's
+ * logs stops everything else, because the group is then missing.
+ *
+ * This table gives early refusals with a remedy. Safety does not rest on it: an operation may begin after the check.
+ */
+const AWAITED = {
+  /** Reading or changing actors, runs, channels and dead letters without a client, which would follow the split. */
+  inspection: ["division"],
+  /** A backup, an export, a query or a rescue. */
+  snapshot: ["split"],
+  compaction: ["split"],
+  /** A change of the voters, the links or the schema. */
+  reconfiguration: ["split"],
+  split: ["pause", "surgeMember"],
+  apply: ["surge"],
+  upgrade: ["split"],
+  rollout: ["surge"],
+  /** An interrupted operation never blocks a restore, which may be the only way out of it. */
+  restore: ["surge", "placing", "restoring"],
+  startEmpty: ["restoring"],
+} as const satisfies Record<string, ReadonlyArray<keyof typeof REPORTED | LockedOperation>>
+
+type Activity = keyof typeof AWAITED
+
+/** An operation that is running or was interrupted, and the way to end it. */
+interface UnfinishedOperation {
+  readonly found: string
+  readonly remedy: string
+}
+
+interface ReportedGroup {
+  readonly group: string
+  readonly rosters: ReadonlyArray<Roster>
+  readonly replicas: ReadonlyArray<ReplicaReport>
+}
+
+/** `names` are the manifest's replicas. Without them, a temporary voter cannot be told from a replica of its name. */
+type Detector = (group: ReportedGroup, names?: ReadonlyArray<string>) => UnfinishedOperation | undefined
+
+/** The operations that show in the replicas' reports. */
+const REPORTED = {
+  split: unsettledSplitOf,
+  division(group) {
+    const split = unsettledSplitOf(group)
+    return split?.unpublishedPartitions === undefined ? undefined : split
+  },
+  pause: ({ group, replicas }) =>
+    replicas
+      .flatMap(({ partitions }) => partitions)
+      .some(({ messaging }) => messaging?.settings.isPaused || messaging?.settings.leases !== undefined)
+      ? {
+          found: `the channels of group ${group} are paused`,
+          remedy: "wait for the backup to end, or run lockstep channels resume",
+        }
+      : undefined,
+  surge: ({ replicas }, names) =>
+    replicas.some(({ replica }) => isSurge(replica, names))
+      ? {
+          found: `lockstep upgrade is running: its temporary voter, ${SURGE_REPLICA}, responds`,
+          remedy: "wait for the upgrade to end, or interrupt it",
+        }
+      : undefined,
+  surgeMember: ({ rosters }, names) =>
+    rosters.some(({ voters }) => voters.some((voter) => isSurge(voter, names)))
+      ? {
+          found: `an upgrade has not finished: its temporary voter, ${SURGE_REPLICA}, is still a member`,
+          remedy: "run lockstep upgrade",
+        }
+      : undefined,
+} as const satisfies Record<string, Detector>
+
+/** The operations that hold a lock while their process runs. */
+const LOCKED = {
+  placing: {
+    lockOf: (group: GroupName) => ({ stream: streamName(group, Partition(0)), name: "lockstep-place" }),
+    found: "a split or a move",
+  },
+  restoring: {
+    lockOf: (group: GroupName) => ({ stream: seedStreamName(group), name: "lockstep-restore" }),
+    found: "a restore",
+  },
+} as const
+
+type LockedOperation = keyof typeof LOCKED
+
+/** Long enough for the servers to notice that the last holder has gone. */
+const LOCK_WAIT = { timeoutMs: 3000, intervalMs: 200 }
+
+/** Returns an operation that the activity must wait for, as far as the replicas' reports show it. */
+export function blockerIn(
+  group: ReportedGroup,
+  activity: Activity,
+  names?: ReadonlyArray<string>,
+): UnfinishedOperation | undefined {
+  const detectors: ReadonlyArray<Detector> = AWAITED[activity].flatMap((one) =>
+    isLocked(one) ? [] : REPORTED[one],
+  )
+  return detectors.map((detect) => detect(group, names)).find((found) => found !== undefined)
+}
+
+/** Like {@link blockerIn}, but asks the replicas and the servers. The activity itself reports an unreachable group. */
+export async function findBlocker(
+  { connection, group: name }: { readonly connection: Connection; readonly group: string },
+  activity: Activity,
+  names?: ReadonlyArray<string>,
+): Promise<UnfinishedOperation | undefined> {
+  const group = GroupName(name)
+  for (const operation of AWAITED[activity].filter(isLocked)) {
+    using lock = await lockOperation(connection, group, operation)
+    const found = `${LOCKED[operation].found} of group ${group} is running`
+    if (lock === undefined) return { found, remedy: "wait for its end, or interrupt it" }
+  }
+  const descriptor = await describeGroup(connection, group).catch(() => undefined)
+  return descriptor && blockerIn(await askVoters(connection, descriptor), activity, names)
+}
+
+/** Rejects with a `Failure` if the activity must wait for an operation on one of these groups. */
+export async function checkUnblocked(
+  connection: Connection,
+  activity: Activity,
+  { groups, names }: { readonly groups: ReadonlyArray<string>; readonly names?: ReadonlyArray<string> },
+): Promise<void> {
+  const blockers = groups.map((group) => findBlocker({ connection, group }, activity, names))
+  for (const blocker of await Promise.all(blockers)) throwIfBlocked(blocker)
+}
+
+export function throwIfBlocked(blocker: UnfinishedOperation | undefined): void {
+  if (blocker === undefined) return
+  const { found, remedy } = blocker
+  throw new Failure("refused", `${found}. Nothing was changed.`, `${remedy}. Then run the same command again`)
+}
+
+/** Rejects with SplitPending unless the group's voters, links and schema may change. */
+export async function checkReconfigurable(
+  connection: Connection,
+  descriptor: GroupDescriptor,
+): Promise<void> {
+  const reported = await askVoters(connection, descriptor)
+  const split = blockerIn(reported, "reconfiguration") && unsettledSplitOf(reported)
+  if (split !== undefined) throw new SplitPending(split)
+}
+
+/** Marks an operation as running until disposal. Returns undefined if another process has done so. */
+export function lockOperation(
+  connection: Connection,
+  group: GroupName,
+  operation: LockedOperation,
+): Promise<Disposable | undefined> {
+  const unlocked = { [Symbol.dispose]: () => undefined } // the stream is missing, or the operation waits for it
+  return until(
+    () => tryLockStream(connection, LOCKED[operation].lockOf(group)).catch(() => unlocked),
+    LOCK_WAIT,
+  )
+}
+
+function isLocked(operation: string): operation is LockedOperation {
+  return operation in LOCKED
+}
+
+function isSurge(replica: string, names: ReadonlyArray<string> | undefined): boolean {
+  return replica === SURGE_REPLICA && names?.includes(replica) === false
+}
