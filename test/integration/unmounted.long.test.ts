@@ -4,6 +4,8 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { Command, crdt, leaderless, multiMaster, PNCounter, primaryBackup, Replicated } from "lockstep"
 import { changeMembership } from "lockstep/admin"
 import { expect, it, vi } from "vitest"
+import { assessHealth } from "../../framework/operator/src/readers/status/health.ts"
+import { survey } from "../../framework/operator/src/readers/status/survey.ts"
 import { caughtUp, HostGroup } from "../groups/hosts.ts"
 
 const asynchronous = primaryBackup({ replication: "asynchronous" })
@@ -61,6 +63,8 @@ it.concurrent.each([{ mode: "primaryBackup", type: Tally }, ...MERGED])(
     await unmountAll(group, type)
     await using client = await group.connect({ limits: { deadlineMs: 4000 } })
     await expect(client.actor<{ add(): number }>(type, "other").add()).rejects.toHaveProperty("_tag")
+    const status = await survey({ servers: group.server.url, group: "main" })
+    expect(assessHealth(status, []).health).toBe("down")
     for (const name of group.names) {
       await group.stop(name)
       await group.start(name)

@@ -250,7 +250,7 @@ describe.skipIf(
       const [file] = await Promise.all([page.waitForEvent("download"), press(name)])
       return readText(await file.createReadStream())
     }
-    expect(await download("Download CSV")).toMatch(/^i,text\n(\d+,'=é\u202E\n){600}$/)
+    expect(await download("Download CSV")).toMatch(/^i,text\n(\d+,"'=é\u202E"\n){600}$/)
     expect(JSON.parse(await download("Download JSON"))).toHaveLength(600)
     await runSql(`${numbers} select count(*) from (select distinct i || hex(zeroblob(700000)) from n)`)
     expect(await page.getByRole("main").innerText()).toContain("more than 512 MiB of memory")

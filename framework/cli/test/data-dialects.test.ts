@@ -122,6 +122,14 @@ it.each([
   ["key\tfullName\na\tx\\ty", /^2: .*--escapes backslash$/],
   ['key,fullName,sum\na,"Ada,10\nb,5",20', /^2: .*no quote is missing$/],
   ['{"key":"a","sum":null}', /^1: sum .* left out$/],
+  ['{"key":"a","note":1711324800000}', /^1: note .*--type note:date$/],
+  ['key|fullName\na|"Heroes"', /^2: the quotes .* are removed/],
+  ["key,fullName\na,'-tis", /^2: an apostrophe .* is removed/],
+  ["key,sum\na,12345678901234567.89", /^2: sum .* rounded$/],
+  ["key,sum\na,1e-400", /^2: sum .* rounded$/],
+  ["key,big\na,9007199254740992.0", /^2: big .* rounded$/],
+  ["key,sum\n1.23457E+15,1", /^2: a key looks like a number/],
+  [`key,fullName,sum\n1.5,"'-tis",0.30000000000000004\nb,,0e5\nc,,19.9000000000000000000`, /^$/],
   ['key,fullName,note,tags\nNA,"NULL","x\ny","[""\\n""]"', /^$/],
 ])("the warnings about %j match %s", async (content, expected) => {
   const warnings: Array<string> = []

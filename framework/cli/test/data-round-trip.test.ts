@@ -7,7 +7,7 @@ import { AMOUNT, GRAPHS, ODD_DATA } from "../../testing/src/workloads/odd-values
 import { ClassFields } from "../src/data/class-fields.ts"
 import { lineOf } from "../src/data/export.ts"
 import { csvOf, jsonOf } from "../src/data/result-formats.ts"
-import { tableLossOf } from "../src/data/table-losses.ts"
+import { jsonLossOf, tableLossOf } from "../src/data/table-losses.ts"
 import { writeTables } from "../src/data/tables.ts"
 import { typeOf } from "../src/data/value.ts"
 import { importedRows } from "./imported-rows.ts"
@@ -69,6 +69,7 @@ function classOf(initial: unknown, value: unknown): ClassFields {
   return new ClassFields({ type: "A", version: 1, fields, ...values }, "state-machine")
 }
 
+const indented = (part: string) => part.replace(/^(.)\n/, "$1\n  ")
 const actorOf = (value: unknown) => ({ type: "A", key: "a", version: 1, fields: { value } })
 const snapshotOf = (declared: ClassFields) => ({ classes: new Map([["A", declared]]), classNames: ["A"] })
 const isCopy = (row: unknown, value: unknown) =>
@@ -88,7 +89,8 @@ it(`an export gives back every value (seed ${RUNS.seed})`, { timeout: 120_000 },
 describe.each([
   ["CSV", csvOf],
   ["JSON", jsonOf],
-])(`a SQLite table as %s (seed ${RUNS.seed})`, { timeout: 120_000 }, (_, format) => {
+  ["indented JSON", (...table: Parameters<typeof jsonOf>) => Array.from(jsonOf(...table), indented)],
+])(`a SQLite table as %s (seed ${RUNS.seed})`, { timeout: 120_000 }, (name, format) => {
   async function copy(value: unknown, declared: ClassFields, types: ReadonlyArray<string> = []) {
     using database = openSqlite("")
     await writeTables(database, snapshotOf(declared), Readable.from([[actorOf(value)]]))
@@ -118,7 +120,8 @@ describe.each([
     await fc.assert(
       fc.asyncProperty(field, async ({ value, initial }) => {
         const declared = classOf(initial, value)
-        const isWarned = tableLossOf({ value }, declared) !== undefined
+        const lossesOf = name === "indented JSON" ? [tableLossOf, jsonLossOf] : [tableLossOf]
+        const isWarned = lossesOf.some((lossOf) => lossOf({ value }, declared) !== undefined)
         expect(await copy(value, declared)).toSatisfy(
           (row) => isCopy(row, value) || typeof row === "string" || isWarned,
         )

@@ -38,15 +38,23 @@ export class Project implements Disposable {
     return this.#spawn([this.#program, ...args])
   }
 
-  /** Like `start`, but the process gets a signal at the moment when it prints this text, or sends it to a server. It prints the signal's name. */
-  startSignalled([text, signal]: readonly [string, NodeJS.Signals], ...args: ReadonlyArray<string>) {
+  /**
+   * Like `start`, but the process gets a signal at the moment when it has printed these texts in order, or sent them to a
+   * server. It prints the signal's name.
+   */
+  startSignalled(
+    trigger: readonly [...texts: Array<string>, NodeJS.Signals],
+    ...args: ReadonlyArray<string>
+  ) {
     const hook = `import { Socket } from "node:net"
-const { write } = Socket.prototype
+const [{ write }, texts] = [Socket.prototype, ${JSON.stringify(trigger)}]
+const signal = texts.pop()
 Socket.prototype.write = function (data, ...rest) {
   const result = write.call(this, data, ...rest)
-  if (!Buffer.from(data).includes(${JSON.stringify(text)})) return result
-  write.call(process.stderr, "${signal}\\n")
-  process.kill(process.pid, "${signal}")
+  if (texts.length > 0 && Buffer.from(data).includes(texts[0]) && texts.shift() && texts.length === 0) {
+    write.call(process.stderr, signal + "\\n")
+    process.kill(process.pid, signal)
+  }
   return result
 }`
     return this.#spawn([

@@ -80,7 +80,7 @@ describe("on a server with 300 MiB", { timeout: 180_000 }, () => {
   it("a split that is interrupted or killed early gives its storage back", async () => {
     await want(4, 64)
     const { stderr } = await project.startSignalled(["Preparing the new", "SIGINT"], "apply").ended
-    expect(stderr).toContain("it was interrupted. The group works as before.")
+    expect(stderr).toContain("it was interrupted. The group is as it was.")
     expect(await reservedMib()).toEqual([64, 0, 0, 0])
 
     await project.startSignalled(["Preparing the new", "SIGKILL"], "apply").ended

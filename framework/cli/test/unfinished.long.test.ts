@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
+import { afterAll, describe, expect, it, vi } from "vitest"
 import { SUBCOMMANDS } from "../src/subcommands.ts"
 import { Deployed } from "./deployed.ts"
 import { writeManifest } from "./supervisor.ts"
@@ -23,6 +23,7 @@ type Wanted = typeof FIRST
 const FIRST = { partitions: 1, voters: 3, build: 0 }
 const UPGRADE = "upgrade --watch 0 --min-calls 0"
 const SUM = "sql --csv select(sum(cents))from(Account)"
+const PAY = "call Payroll march pay"
 const doubled = ({ partitions }: Wanted) => ({ partitions: 2 * partitions })
 const moved = ({ voters }: Wanted) => ({ voters: 7 - voters })
 const rebuilt = ({ build }: Wanted) => ({ build: build + 1 })
@@ -58,8 +59,8 @@ const COMMANDS = {
   move: ["apply", moved],
   upgrade: [UPGRADE, rebuilt],
   restoreSender: ["restore last.backup --replace --group shop", () => ({})],
-  restoreReceiver: ["restore last.backup --replace --group bank", () => ({ partitions: saved.partitions })],
-  restore: ["restore last.backup --replace", () => ({ partitions: saved.partitions })],
+  restoreReceiver: ["restore last.backup --replace --group bank", () => ({ partitions: 1 })],
+  restore: ["restore last.backup --replace", () => ({ partitions: 1 })],
 } as const satisfies Record<string, Command>
 
 const NAMES = Object.keys(COMMANDS) as Array<Name> // those are its keys
@@ -69,19 +70,19 @@ const INSPECTIONS = ["inspect", ...NAMES.slice(NAMES.indexOf("runs"), NAMES.inde
 
 const OPERATIONS: Readonly<Record<string, Operation>> = {
   "a split that holds the messages": {
-    begin: () => stopAt("Dividing the partitions", "apply", doubled),
+    begin: () => stopAt(["Holding", "PUB cmd.shop.0.operator", "PUB"], "apply", doubled),
     finish: "apply",
     refusals: [[/run lockstep apply/, ...SNAPSHOTS, "compact", "upgrade"]],
     whileRunning: [[/a split or a move .* is running.*wait for its end/s, "restoreSender"]],
   },
   "a split that has divided the group": {
-    begin: () => stopAt("Starting the new partitions", "apply", doubled),
+    begin: () => stopAt(["Starting the new partitions"], "apply", doubled),
     finish: "apply",
     refusals: [[/run lockstep apply/, ...INSPECTIONS, ...SNAPSHOTS, "compact", "upgrade"]],
     whileRunning: [[/a split or a move .* is running.*wait for its end/s, "restoreReceiver"]],
   },
   "a move": {
-    begin: () => stopAt(String.raw`"],\"since\":`, "apply", moved), // the first roster with a standby
+    begin: () => stopAt([String.raw`"],\"since\":`, "PUB"], "apply", moved), // the first roster with a standby
     finish: "apply",
     refusals: [],
     whileRunning: [[/a split or a move .* is running.*wait for its end/s, "restore"]],
@@ -96,13 +97,13 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
     whileRunning: [[/wait for the upgrade to end/, "split", "move", "restore"]],
   },
   "a backup": {
-    begin: () => stopAt("wait until the copy is complete", "backup stopped.backup"),
+    begin: () => stopAt(["wait until the copy is complete"], "backup stopped.backup"),
     finish: "channels resume",
     refusals: [],
     whileRunning: [[/wait for the backup to end/, "split"]],
   },
   "a restore": {
-    begin: () => stopAt("Deleted the logs", COMMANDS.restore[0]),
+    begin: () => stopAt(["Deleted the logs"], COMMANDS.restore[0]),
     finish: COMMANDS.restore[0],
     refusals: [
       [/if it was interrupted, run it again/, ...NAMES.filter((name) => !name.startsWith("restore"))],
@@ -131,31 +132,11 @@ export const actors = [Account, Payroll]
 `
 
 const SLOW = { timeout: 120_000, interval: 200 }
-const bank = new Deployed(sourceOf(0))
-const { project, supervisor } = bank
+let bank: Deployed
 let manifest: object
-/** The project as it is, and as it was at the last backup. */
-let [wanted, saved, cents] = [FIRST, FIRST, 0]
+let wanted = FIRST
 
-beforeAll(async () => {
-  const { log } = await writeManifest(project)
-  const replicas = [0, 1, 2, 3].map((i) => ({ name: `r${i}`, host: `127.0.0.${i + 1}`, zone: "abcd"[i] }))
-  const groups = groupsOf({ ...FIRST, partitions: 32 }) // for the permissions
-  manifest = await bank.render({
-    log: { ...log, maxBytes: "8MiB" },
-    replicas,
-    links: [["shop", "bank"]],
-    groups,
-  })
-  await want({})
-  project.write("rows.csv", "key,note\na3,imported\n")
-  supervisor.start()
-  await succeed("apply")
-  await audit()
-  await succeed("backup first.backup")
-}, 300_000)
-
-afterAll(() => bank[Symbol.asyncDispose]())
+afterAll(() => bank?.[Symbol.asyncDispose]())
 
 it("the table has every command that reads or changes a running group", () => {
   const offline = ["init", "dev", "contract", "keys", "permissions", "build", "render"]
@@ -164,47 +145,65 @@ it("the table has every command that reads or changes a running group", () => {
   expect(new Set([...offline, ...services, ...crossed])).toEqual(new Set(SUBCOMMANDS.map(({ name }) => name)))
 })
 
-describe.each(Object.entries(OPERATIONS))("during %s", { timeout: 400_000 }, (_, operation) => {
+describe.each(Object.entries(OPERATIONS))("during %s", { timeout: 600_000 }, (title, operation) => {
+  // Only a split ties the linked groups together.
+  const crossed = NAMES.filter((name) => title.includes("split") || !/^restore./.test(name))
   let isUnfinished = false
   const begin = async (): Promise<Running> => {
-    await succeed("backup last.backup")
-    ;[saved, isUnfinished] = [wanted, true]
+    await deploy()
+    isUnfinished = true
     return await operation.begin()
   }
 
-  beforeAll(async () => {
-    await want({ partitions: 1 })
-    await succeed("restore first.backup --replace")
-    await succeed("apply")
-    cents = 2000
-    const running = await begin()
-    try {
-      for (const [remedy, ...names] of operation.whileRunning)
-        for (const name of names) await expectRefusal(name, remedy)
-    } finally {
-      await kill(running)
-    }
-  }, 400_000)
-
-  it("doctor reports it", async () => {
-    expect((await run("doctor")).text).toMatch(/Remedy: .*(lockstep (apply|upgrade|restore)|backup)/)
+  it("some commands refuse while it runs, and it is reported after a kill", async () => {
+    using running = await begin()
+    for (const [remedy, ...names] of operation.whileRunning)
+      for (const name of names) await expectRefusal(name, remedy)
+    await kill(running)
+    const report = await run(title === "a backup" ? "channels" : "doctor")
+    expect(report.text).toMatch(/Remedy: .*lockstep (apply|upgrade|restore)|paused by backup/)
   })
 
-  it.each(NAMES)("%s works, or refuses with the remedy", async (name) => {
+  it.each(crossed)("%s works, or refuses with the remedy", async (name) => {
     if (!isUnfinished) await kill(await begin())
     const [remedy] = operation.refusals.find((row) => row.includes(name)) ?? []
     if (remedy !== undefined) return await expectRefusal(name, remedy)
     const [line, effect]: Command = COMMANDS[name]
-    if (typeof effect !== "function") return expect(await succeed(line)).toMatch(effect ?? "")
-    isUnfinished = false
-    await want(effect(wanted))
-    await succeed(line)
-    await audit(async () => {
-      await succeed(operation.finish)
-      await succeed("apply")
-    }, name)
+    isUnfinished = typeof effect !== "function"
+    if (typeof effect === "function") await want(effect(wanted))
+    expect(await succeed(line)).toMatch(effect instanceof RegExp ? effect : "")
+    if (isUnfinished) return
+    // A restored sender pays before the repair, as its timers would.
+    const paysFirst = name === "restoreSender"
+    if (paysFirst) await succeed(PAY)
+    for (const step of new Set([operation.finish, "apply"])) if (step !== line) await succeed(step)
+    if (!paysFirst) await succeed(PAY)
+    await expectTotal(4000)
+    await vi.waitFor(
+      async () => expect((await run("status")).text).toMatch(/bank: healthy.*shop: healthy/s),
+      SLOW,
+    )
   })
 })
+
+/** Starts a new project, makes one payment, and backs that up. */
+async function deploy(): Promise<void> {
+  await bank?.[Symbol.asyncDispose]()
+  bank = new Deployed(sourceOf(0))
+  const { log } = await writeManifest(bank.project)
+  manifest = await bank.render({
+    log: { ...log, maxBytes: "16MiB" },
+    replicas: [0, 1, 2, 3].map((i) => ({ name: `r${i}`, host: `127.0.0.${i + 1}`, zone: "abcd"[i] })),
+    links: [["shop", "bank"]],
+    groups: groupsOf({ ...FIRST, partitions: 4 }), // for the permissions
+  })
+  await want(FIRST)
+  bank.project.write("rows.csv", "key,note\na3,imported\n")
+  bank.supervisor.start()
+  for (const line of ["apply", PAY]) await succeed(line)
+  await expectTotal(2000)
+  await succeed("backup last.backup")
+}
 
 function groupsOf({ partitions, voters }: Wanted) {
   return { bank: { partitions, replicas: ["r0", "r1", "r2"] }, shop: { partitions: 1, voters } }
@@ -212,8 +211,8 @@ function groupsOf({ partitions, voters }: Wanted) {
 
 async function want(change: Partial<Wanted>): Promise<void> {
   wanted = { ...wanted, ...change }
-  await writeManifest(project, { ...manifest, groups: groupsOf(wanted) })
-  project.write("actors.js", sourceOf(wanted.build))
+  await writeManifest(bank.project, { ...manifest, groups: groupsOf(wanted) })
+  bank.project.write("actors.js", sourceOf(wanted.build))
 }
 
 function argumentsOf(line: string): ReadonlyArray<string> {
@@ -221,7 +220,7 @@ function argumentsOf(line: string): ReadonlyArray<string> {
 }
 
 async function run(line: string) {
-  using running = project.start(...argumentsOf(line))
+  using running = bank.project.start(...argumentsOf(line))
   running.child.stderr.on("data", (text: string) => void bank.obey(text))
   const { code, stdout, stderr } = await running.ended
   return { code, text: stdout + stderr }
@@ -229,9 +228,7 @@ async function run(line: string) {
 
 async function succeed(line: string): Promise<string> {
   const { code, text } = await run(line)
-  // A restore leaves the old files, which a compaction lists.
-  const isCompacted = code === 4 && text.match(/^ {2}.*/gm)?.every((one) => one.includes("only an operator"))
-  expect(code === 0 || isCompacted, `lockstep ${line}\n${text}`).toBe(true)
+  expect(code, `lockstep ${line}\n${text}`).toBe(0)
   return text
 }
 
@@ -244,22 +241,18 @@ async function expectRefusal(name: Name, remedy: RegExp): Promise<void> {
   expect(text).toMatch(remedy)
 }
 
-/** Pays 20 accounts, and checks that no payment is missing. A restored sender pays before the repair, as its timers would. */
-async function audit(repair = async () => {}, after?: Name): Promise<void> {
-  const pay = () => succeed("call Payroll march pay")
-  const paysFirst = after === "restoreSender" && (await run("status")).code === 0
-  for (const step of paysFirst ? [pay, repair] : [repair, pay]) await step()
-  cents += 2000
-  await vi.waitFor(async () => expect((await run(SUM)).text).toMatch(new RegExp(`^${cents}\\b`, "m")), SLOW)
-  await vi.waitFor(
-    async () => expect(await succeed("status --json")).not.toContain('"health":"degraded"'),
-    SLOW,
-  )
+function expectTotal(cents: number): Promise<void> {
+  return vi.waitFor(async () => expect((await run(SUM)).text).toContain(`\n${cents}\n`), SLOW)
 }
 
-async function stopAt(text: string, line: string, change = (_: Wanted) => ({})): Promise<Running> {
-  await want(change(wanted))
-  const running = project.startSignalled([text, "SIGSTOP"], ...argumentsOf(line))
+/** A last "PUB" waits for the next request, because the data before it may not have left the process. */
+async function stopAt(
+  texts: Array<string>,
+  line: string,
+  change?: typeof moved | typeof doubled,
+): Promise<Running> {
+  await want(change?.(wanted) ?? {})
+  const running = bank.project.startSignalled([...texts, "SIGSTOP"], ...argumentsOf(line))
   await vi.waitFor(() => expect(running.output.stderr).toContain("SIGSTOP"), SLOW)
   return running
 }
@@ -267,7 +260,7 @@ async function stopAt(text: string, line: string, change = (_: Wanted) => ({})):
 /** Only the first replica is restarted. */
 async function stopUpgrade(): Promise<Running> {
   await want(rebuilt(wanted))
-  const running = project.start(...argumentsOf(UPGRADE))
+  const running = bank.project.start(...argumentsOf(UPGRADE))
   await vi.waitFor(() => expect(running.output.stderr).toContain("Restart"), SLOW)
   await bank.obey(running.output.stderr)
   await vi.waitFor(() => expect(running.output.stdout).toContain("restart"), SLOW)

@@ -126,11 +126,11 @@ function refusalOf({ manifest }: Deployment, { reason, problem, remedy }: SplitR
 }
 
 function failureOf({ manifest, forbidden }: Deployment, { problem, isSettled }: SplitUnfinished): Failure {
-  const state = isSettled ? "The group works as before." : "Until it has, messages and subscribers may wait."
+  const state = isSettled ? "The group is as it was." : "Until it has, messages and subscribers may wait."
   const next =
     [...forbidden].some((subject) => subject.includes("LOG_")) || /permission/i.test(problem)
       ? "the new logs need permissions. Run lockstep render and reload the servers, or give their administrator the output of lockstep permissions"
-      : "check lockstep status"
+      : "check lockstep status. If messages wait, check lockstep channels, and reset those whose histories differ"
   return new Failure(
     "unfinished",
     printable(`the split of group ${manifest.group} has not finished: ${problem}. ${state}`),

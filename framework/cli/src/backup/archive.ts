@@ -41,8 +41,6 @@ const FIRST_LINE = Buffer.from(`${MAGIC}${FORMAT}\n`)
 const READ_BYTES = 64 * 1024
 const WRITE_BYTES = 256 * 1024
 
-/** The signals that interrupt a backup. */
-
 /** Writes an archive that only its owner can read. `file` is replaced only by a complete, synced archive. */
 export function writeArchive(file: string, records: AsyncIterable<ArchiveRecord>): Promise<void> {
   return writeWholeFile(file, (handle) => sendArchive(records, (bytes) => handle.writeFile(bytes)))
@@ -69,6 +67,15 @@ export async function writeWholeFile(
     await handle.sync()
     renameSync(unfinished, file)
     syncFolder(dirname(file))
+  } catch (cause) {
+    const isDiskError =
+      cause instanceof Error && ("syscall" in cause ? cause.syscall === "write" : "errcode" in cause)
+    if (!isDiskError) throw cause
+    throw new Failure(
+      "failed",
+      `${file} was not written: ${cause.message}.`,
+      "make room, or name a file on another disk",
+    )
   } finally {
     for (const signal of SIGNALS) process.off(signal, interrupt)
     await handle.close()

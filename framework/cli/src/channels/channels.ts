@@ -74,7 +74,7 @@ function noteOn(
 ): string | undefined {
   const [source, target] = [formatAddress(from), formatAddress(to)]
   if (sender === undefined || cursor === undefined)
-    return `Group ${(sender === undefined ? from : to).group} could not be read. Its replicas are down, or it is not in this project.`
+    return `Group ${(sender === undefined ? from : to).group} could not be read. Its replicas are down, it is not in this project, or it was restored with fewer partitions and needs lockstep apply.`
   switch (state) {
     case "paused":
       if (leases !== undefined)

@@ -3,7 +3,7 @@ import { isLikeDate } from "./date-text.ts"
 import { withoutMongoTags } from "./foreign-literals.ts"
 import type { InputOptions, Warn } from "./input-row.ts"
 import { columnsOf } from "./tables.ts"
-import { BadValue, type Fields, quoted } from "./value.ts"
+import { BadValue, type Fields, hasInstance, quoted } from "./value.ts"
 import {
   ambiguity,
   type NumberStyle,
@@ -39,6 +39,8 @@ interface Column extends TextField {
   readonly isTyped: boolean
 }
 
+/** As seconds, such a number would lie beyond the year 5000. */
+const MILLISECONDS = /^-?\d{12,13}$/
 const LEFT_OUT = Symbol("left out")
 const CONTAINERS: ReadonlySet<string | undefined> = new Set(["Array", "Object", "Set", "Map", undefined])
 
@@ -79,13 +81,29 @@ export class Columns {
     for (const column of this.#byClass.get(declared) ?? this.#columnsFor(declared)) {
       const cell = cells[column.index] as Cell // a row has a cell for each title
       const value = this.#valueOf(cell, column, declared)
-      if (cell.kind === "null" && value !== null) {
-        const effect = value === "" ? "becomes empty text" : "is left out"
-        this.#options.warn(line, `${column.name} does not start as null, so a null ${effect}`)
-      }
+      const doubt = this.#doubtOf(cell, value, column)
+      if (doubt !== undefined) this.#options.warn(line, `${column.name} ${doubt}`)
       if (value !== LEFT_OUT) entries.push([column.name, value])
     }
     return Object.fromEntries(entries)
+  }
+
+  /** Describes a reading that the user may not expect. */
+  #doubtOf({ kind, text }: Cell, value: unknown, { name, type, isTyped }: Column): string | undefined {
+    if (kind === "null" && value !== null)
+      return `does not start as null, so a null ${value === "" ? "becomes empty text" : "is left out"}`
+    const isUndeclared =
+      !isTyped && (type === undefined || type === "string") && this.#options.source === "json"
+    if (isUndeclared && kind === "json" && MILLISECONDS.test(text))
+      return `gets a number that may be a date. If it is one, pass --type ${name}:date`
+    if (typeof value === "bigint" && /\d{16}\.0/.test(text))
+      return "gets a floating-point number, which may have been rounded"
+    if (typeof value !== "number" || text === String(value)) return undefined
+    const digits = withoutMongoTags(text)
+      .replace(/\de.*/is, (end) => end.charAt(0))
+      .replaceAll(/\D/g, "")
+    const isRounded = value === 0 ? /[1-9]/.test(digits) : /[1-9]\d{16}0*[1-9]/.test(digits)
+    return isRounded ? "gets a number that is rounded" : undefined
   }
 
   #columnsFor(declared: ClassFields): ReadonlyArray<Column> {
@@ -152,16 +170,17 @@ export class Columns {
     const isFinal =
       Number.isNaN(number) || type === undefined || type === "any" || (type === "string" && isQuery)
     if (isFinal && !isTyped) return valueOfJson(text, column)
-    // As seconds, such a number would lie beyond the year 5000.
-    const dates = column.dates ?? (/^-?\d{12,13}$/.test(text) ? "milliseconds" : undefined)
+    const dates = column.dates ?? (MILLISECONDS.test(text) ? "milliseconds" : undefined)
     const isInteger = (type === "bigint" || type === "integer") && Number.isSafeInteger(number)
     return valueOfText(isInteger ? String(number) : text, { ...column, numbers: "plain", dates })
   }
 }
 
 /** SQL shows an instance of a value class as its data alone, which only a field of that class turns back. */
-function checkNoBareValue(text: string, { name, type }: Column): void {
-  if (type !== undefined && /^(\[\]|\{\}|\{"\$(set|map)":\[\]\})$|\{\s*"\$value"/.test(text)) return
+function checkNoBareValue(text: string, column: Column): void {
+  const { name, type } = column
+  if (type !== undefined && /^(\[\]|\{\}|\{"\$(set|map)":\[\]\})$/.test(text)) return
+  if (type !== undefined && text.includes('"$value"') && hasInstance(valueOfText(text, column))) return
   const choices = type === undefined ? typedNamesOf(text, name) : `${name}:json`
   throw new BadValue(
     `${name} may hold instances of value classes, and a table shows only their data. Copy those with lockstep export. Pass --type ${choices} if it holds none`,

@@ -143,6 +143,20 @@ class Header {
         this.#warn(line, "a backslash is read as text. If it starts an escape, pass --escapes backslash")
       if (kind === "bare" && this.layout.hasQuotes && text.startsWith('"'))
         this.#warn(line, "a cell goes on after its closing quote, so its quotes are read as text")
+      if (
+        kind === "quoted" &&
+        this.layout.delimiter === "|" &&
+        !this.layout.quotesAll &&
+        !/[|\r\n]/.test(text)
+      )
+        this.#warn(
+          line,
+          "the quotes around a cell are removed. If they are text, as from sqlite3, export with -csv",
+        )
+      if (isBare && withoutFormulaMark(text) !== text)
+        this.#warn(line, "an apostrophe before =, +, - or @ is removed. If it is text, use JSON")
+      if (index === this.#columns.key && /^\d+\.(0|\d+E\+\d\d)$/.test(text))
+        this.#warn(line, "a key looks like a number that another program has reformatted")
     }
     return { kind: isBare ? "bare" : kind, text: withoutFormulaMark(text) }
   }

@@ -132,7 +132,9 @@ function withAssignments(
   assignments: ReadonlyArray<Assignment>,
   declared: ClassFields,
 ): Fields {
-  const values = assignments.map(({ name, type, text }) => {
+  const values = assignments.map(({ name, type, text }, index) => {
+    if (assignments.findIndex((other) => other.name === name) < index)
+      throw new BadValue(`${quoted(name)} is given twice`)
     const isKnown = declared.names.includes(name) || Object.hasOwn(fields, name)
     const own = isKnown
       ? (declared.typeOf(name) ?? (text === "null" ? "JSON" : typeOf(fields[name])))

@@ -85,7 +85,9 @@ async function load(
   const keys = text === undefined ? new Set<string>() : undefined
   const actors = snapshot.read({ classes, keys })
   const chunks =
-    options.csv || options.json || isConsoleQuery() ? withLossWarnings(actors, snapshot, text) : actors
+    options.csv || options.json || isConsoleQuery()
+      ? withLossWarnings(actors, snapshot, { query: text, isJson: options.json })
+      : actors
   await writeTables(database, snapshot, samples?.observe(chunks) ?? chunks, classes)
 }
 

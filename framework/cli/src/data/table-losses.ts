@@ -4,13 +4,16 @@ import { printable } from "../terminal.ts"
 import type { ClassFields } from "./class-fields.ts"
 import { annotationsOf } from "./exact-state.ts"
 import type { Snapshot, SnapshotActor } from "./snapshot.ts"
-import { type Fields, jsonOfFields, quoted, typeOf } from "./value.ts"
+import { type Fields, hasInstance, jsonOfFields, quoted, typeOf } from "./value.ts"
 
 /** Passes the actors on, and warns once for each class whose table lacks something in a column that `query` may show. */
 export async function* withLossWarnings(
   chunks: AsyncIterable<ReadonlyArray<SnapshotActor>>,
   { classes }: Pick<Snapshot, "classes">,
-  query = "select *",
+  {
+    query = "select *",
+    isJson = false,
+  }: { readonly query?: string | undefined; readonly isJson?: boolean } = {},
 ): AsyncGenerator<ReadonlyArray<SnapshotActor>> {
   const [text, warned] = [query.toLowerCase(), new Set<string>()]
   const showsAll = /(select|distinct|all|[,.])\s*\*/.test(text)
@@ -20,7 +23,8 @@ export async function* withLossWarnings(
       const shown = showsAll
         ? fields
         : Object.fromEntries(Object.entries(fields).filter(([name]) => text.includes(name.toLowerCase())))
-      const loss = tableLossOf(shown, classes.get(type))
+      const loss =
+        tableLossOf(shown, classes.get(type)) ?? (isJson ? jsonLossOf(shown, classes.get(type)) : undefined)
       if (loss === undefined) continue
       warned.add(type)
       const problem = `an import of this table would not restore ${loss} of ${type} ${quoted(key)}`
@@ -50,4 +54,16 @@ export function tableLossOf(fields: Fields, declared: ClassFields | undefined): 
   )
   const { exact } = annotationsOf(objects, jsonOfFields(objects))
   return exact === undefined ? undefined : "the holes, Buffers, or shared or frozen objects"
+}
+
+/** An import asks about these cells only while it can tell a query's JSON from any other, which reformatting ends. */
+export function jsonLossOf(fields: Fields, declared: ClassFields | undefined): string | undefined {
+  const [name] =
+    Object.entries(fields).find(([field, value]) => {
+      if (declared?.typeOf(field) === undefined)
+        return value !== null && typeof value !== "string" && typeof value !== "number"
+      const data = value instanceof OpaqueValue ? value.data : value
+      return typeof data === "object" && hasInstance(data)
+    }) ?? []
+  return name && `the type of the field ${name}`
 }

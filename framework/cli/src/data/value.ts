@@ -70,3 +70,9 @@ export function sampleOf(value: unknown): OpaqueValue | undefined {
 export function quoted(text: string): string {
   return JSON.stringify(text.length > 60 ? `${text.slice(0, 60)}…` : text)
 }
+
+/** Whether a value is or holds an instance of a value class. */
+export function hasInstance(value: unknown): boolean {
+  const [named, bare] = [false, true].map((one) => stringifyJson(toJson(value, { exact: true, bare: one })))
+  return named !== bare
+}

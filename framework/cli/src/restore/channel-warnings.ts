@@ -20,7 +20,7 @@ export async function describeChannelRisks(
     ...(archived ?? []),
     ...targets.map(({ name }) => name),
   ])
-  return messaging.flatMap(({ name, saved, group: { manifest } }) => {
+  return messaging.flatMap(({ name, saved, isSmaller, group: { manifest } }) => {
     const linked = linkedGroupsOf(manifest, name).filter((other) => known.has(other))
     if (archived === undefined)
       return linked.length > 0 || saved.partitions > 1
@@ -30,8 +30,9 @@ export async function describeChannelRisks(
     const resets = others
       .flatMap((other) => [`${name} ${other}`, `${other} ${name}`])
       .map((ends) => `\n  lockstep channels reset ${ends}`)
+    const when = isSmaller ? ", run these before lockstep apply, and again after its split" : ""
     return others.length > 0
-      ? `Warning: group ${name} is restored without ${others.join(", ")}. Unless both sides come from one backup, their channels stall if they have carried messages since. ${ADVICE} To give up those messages:${resets.join("")}`
+      ? `Warning: group ${name} is restored without ${others.join(", ")}. Unless both sides come from one backup, their channels stall if they have carried messages since. ${ADVICE} To give up those messages${when}:${resets.join("")}`
       : []
   })
 }

@@ -20,7 +20,6 @@ import {
   type ReplicaReport,
   replicaSupports,
   STATUS,
-  until,
 } from "@lockstep/runtime"
 import { requestHandOver } from "./hand-over.ts"
 import { movePartition, PlacementUnfinished } from "./partition-move.ts"

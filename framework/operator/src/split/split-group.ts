@@ -50,7 +50,7 @@ export interface SplitGroupOptions extends Omit<ConnectionOptions, "name">, Spli
 export class SplitUnfinished extends Error {
   readonly _tag = "SplitUnfinished"
   override readonly name = "SplitUnfinished"
-  /** True if the group works as before. */
+  /** True if the group is as it was. */
   readonly isSettled: boolean
   /** The problem alone, without the effect and the remedy. */
   readonly problem: string
@@ -58,7 +58,7 @@ export class SplitUnfinished extends Error {
   constructor(group: string, { problem, isSettled }: Pick<SplitUnfinished, "problem" | "isSettled">) {
     super(
       isSettled
-        ? `Group ${group} has not split: ${problem}. It works as before. Once that is resolved, repeat the request.`
+        ? `Group ${group} has not split: ${problem}. It is as it was. Once that is resolved, repeat the request.`
         : `The split of group ${group} has not finished: ${problem}. Its messages and subscribers may wait until you repeat the request.`,
     )
     this.isSettled = isSettled

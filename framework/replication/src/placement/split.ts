@@ -127,10 +127,27 @@ export class SplitOperator {
     const unsettled = first.decision && this.#settle(first.decision, survey)
     if (unsettled !== undefined) return unsettled
     const { partitions } = first
-    if (wanted <= partitions || wanted % partitions !== 0) return { _tag: "Done", partitions }
+    if (wanted <= partitions || wanted % partitions !== 0)
+      return this.#adoptForgotten(first, survey) ?? { _tag: "Done", partitions }
     if (this.#own !== undefined && lastAttemptOf(first, group) >= this.#own.number)
       return { _tag: "Done", partitions, why: this.#own.why }
     return this.#begin({ from: partitions, to: wanted }, survey)
+  }
+
+  /**
+   * A linked group may be held for an attempt that this group has forgotten in a restore. Partition 0 takes that attempt
+   * again, so that it can cancel it. If the view is merely old, partition 0 knows the number and ignores the hold.
+   */
+  #adoptForgotten(first: SplitFacts, survey: Survey): SplitStep | undefined {
+    const [{ group }, { partitions: from, linked }] = [this.#options, first]
+    for (const { address, facts } of this.#own === undefined ? survey.membersOf({ from: 0, linked }) : []) {
+      if (facts === undefined) return wait("reading", silenceOf(address))
+      if (facts.hold?.group !== group || facts.hold.number <= lastAttemptOf(first, group)) continue
+      const attempt = { ...facts.hold, from, to: 2 * from }
+      const hold = append({ group, partition: FIRST }, { _tag: "Hold", attempt })
+      return wait("holding", "partition 0 has not taken the hold", [hold])
+    }
+    return undefined
   }
 
   #begin(counts: Pick<SplitAttempt, "from" | "to">, survey: Survey): SplitStep {
@@ -203,7 +220,9 @@ export class SplitOperator {
     const logs = survey.missingLogsOf(decision)
     if (pending[0] !== undefined) {
       const why = `${nameOf(pending[0].address)} has not applied the decision`
-      return wait("dividing", why, [...commands, ...logs])
+      // The attempt may have been settled long ago.
+      const stage = pending.every(({ facts }) => facts === undefined) ? "reading" : "dividing"
+      return wait(stage, why, [...commands, ...logs])
     }
     if (logs.length > 0) return wait("starting", "the new partitions lack their rosters", logs)
     const parents = survey.parentsOf(decision)

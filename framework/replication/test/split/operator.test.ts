@@ -20,15 +20,11 @@ function heldBy(hold: SplitAttempt): Partial<SplitFacts> {
   return { hold, isDrained: true, attempts: [[hold.group, hold.number]] }
 }
 
-/** Describes the actions of a new operator's first step. Each partition has one voter, which has prepared. */
-function actionsOf(
-  group: GroupName,
-  partitions: number,
-  all: Record<string, Partial<SplitFacts>>,
-): ReadonlyArray<string> {
+/** Returns a new operator's first step. Each partition has one voter, which has prepared. */
+function stepOf(group: GroupName, partitions: number, all: Record<string, Partial<SplitFacts>>) {
   const operator = new SplitOperator({ group, partitions, tags: false, holdMsMax: 1000, graceMs: 0 })
   const open = { partitions: 1, attempts: [], decision: undefined, isDrained: false, roster, linked: [] }
-  const step = operator.step(
+  return operator.step(
     {
       published: 1,
       isGone: () => false,
@@ -40,6 +36,10 @@ function actionsOf(
     },
     0,
   )
+}
+
+function actionsOf(...world: Parameters<typeof stepOf>): ReadonlyArray<string> {
+  const step = stepOf(...world)
   return (step._tag === "Wait" ? step.actions : []).map((action) => {
     if (action._tag !== "Append") return action._tag
     const entry = STATE_MACHINE_ENTRIES.decode(action.bytes)
@@ -59,6 +59,21 @@ describe("the operator of a split", () => {
   it("does not take the hold of an earlier attempt for its own", () => {
     expect(actionsOf(shop, 2, { "shop/0": heldBy(second), "bank/0": heldBy(first) })).toEqual([
       "Hold to bank/0",
+    ])
+  })
+
+  it("is still reading, and can be interrupted, until it knows whether an earlier attempt was settled", () => {
+    const split = { partitions: 2, decision: first, attempts: [[shop, 1] as const] }
+    expect(stepOf(shop, 4, { "shop/0": split })).toMatchObject({ stage: "reading" })
+    expect(stepOf(shop, 4, { "shop/0": split, "bank/0": heldBy(first) })).toMatchObject({ stage: "dividing" })
+  })
+
+  it("takes up an attempt that a restore has made its group forget, and cancels it", () => {
+    expect(actionsOf(shop, 1, { "shop/0": { linked: [bank] }, "bank/0": heldBy(first) })).toEqual([
+      "Hold to shop/0",
+    ])
+    expect(actionsOf(shop, 1, { "shop/0": heldBy(first), "bank/0": heldBy(first) })).toEqual([
+      "Release to shop/0",
     ])
   })
 

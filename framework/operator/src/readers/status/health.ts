@@ -108,6 +108,12 @@ export function* partitionProblems(survey: GroupStatusSnapshot, partition: numbe
       yield degraded(`partition ${partition} has a primary that waits for its lease or its backups`)
   } else if (mode?.decides !== "votes" && voters.length > 0 && running.length === 0)
     yield { health: "down", text: `partition ${partition} has stopped on all its responding replicas` }
+  else if (
+    mode?.decides !== "votes" &&
+    running.length > 0 &&
+    running.every(({ caughtUp, waits }) => !caughtUp && waits)
+  )
+    yield { health: "down", text: `partition ${partition} waits on all its responding replicas` }
   if (mode?.decides !== "votes") return
   // `stuckProblemOf` judges the voters that wait for a verdict.
   const voting = able.filter(({ waits, stuck }) => waits === undefined || stuck !== undefined)

@@ -159,9 +159,8 @@ export class StateTransfer {
       )
     this.#source = undefined
     this.#peer++
-    const asks = this.#requestManifest()
-    this.#stalledTicks = asks.length === 0 || this.#due !== undefined ? this.#stalledTicks + 1 : 0
-    return asks
+    this.#stalledTicks++
+    return this.#requestManifest()
   }
 
   /**
@@ -223,6 +222,7 @@ export class StateTransfer {
       missing: new Map(missing.map(([index]) => [index, new Map()])),
       idleTicks: 0,
     }
+    if (this.#due === undefined) this.#stalledTicks = 0
     const source = this.#source
     return holders.flatMap((holder) => this.#requestPieces(source, holder))
   }

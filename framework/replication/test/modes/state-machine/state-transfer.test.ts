@@ -163,6 +163,13 @@ describe("a replica that fetches a checkpoint", () => {
     expect(fetching.transfer.waitReason).toBeUndefined()
   })
 
+  it("also reports that the attesters of a checkpoint no longer have it", () => {
+    const fetching = new Fetching(new Map([[r0, new MemoryCheckpoints()]]))
+    fetching.transfer.read(attested(library, 7, [r0, r1]))
+    fetching.run(20)
+    expect(fetching.transfer.waitReason).toContain("volumes are mounted")
+  })
+
   it("gets a row larger than a message in pieces, and resumes after a partial reply", () => {
     const large = new Map([...rows, ["actor\0T\0large", Buffer.alloc(9_000_000, "x")]])
     const holder = new MemoryCheckpoints().add(7, large)
