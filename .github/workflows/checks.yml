@@ -40,7 +40,20 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [quick, mutants, simulation, chaos, end-to-end, upgrade, recovery, scaling, deploy, runtime]
+        suite:
+          [
+            quick,
+            mutants,
+            simulation,
+            chaos,
+            end-to-end,
+            operations,
+            upgrade,
+            recovery,
+            scaling,
+            deploy,
+            runtime,
+          ]
     runs-on: ubuntu-latest
     timeout-minutes: 30
     container:

@@ -7,7 +7,6 @@ import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import { CliConfig, CliError, Command, GlobalFlag } from "effect/cli"
-import { MISSING_GROUP_ADVICE } from "./deployment/missing-group.ts"
 import { splitInspectFlags } from "./dev/command.ts"
 import { flushOutput, OutputLost, watchOutput } from "./standard-streams.ts"
 import { printStderr } from "./subcommand.ts"
@@ -45,9 +44,8 @@ async function run(args: ReadonlyArray<string>): Promise<number> {
 /** Prints a failure, and returns its exit code. */
 function report(error: unknown): number {
   if (CliError.isCliError(error)) return EXIT_CODES.usage
-  const advice =
-    error instanceof Error && error.name === "UnknownGroup" ? MISSING_GROUP_ADVICE : "lockstep doctor"
-  const { kind, next } = error instanceof Failure ? error : ({ kind: "failed", next: advice } as const)
+  const { kind, next } =
+    error instanceof Failure ? error : ({ kind: "failed", next: "lockstep doctor" } as const)
   printStderr(`lockstep: ${errorMessageOf(error)}\nNext: ${next}`)
   return EXIT_CODES[kind]
 }

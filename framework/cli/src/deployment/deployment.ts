@@ -1,5 +1,6 @@
-import { type Connection, LogUnavailable, openConnection } from "@lockstep/nats"
+import { type Connection, LogUnavailable, openConnection, UnknownGroup } from "@lockstep/nats"
 import { type GroupStatusSnapshot, collectGroupStatus } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
 import { until } from "@lockstep/runtime"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { type LoadedClasses, findFaultToleranceGaps } from "../project/classes.ts"
@@ -8,6 +9,7 @@ import { findProjectGaps, findProjectGroups, loadProject, type Project } from ".
 import { readManifest, throwIfManifestErrors } from "../manifest/read.ts"
 import { printStderr } from "../subcommand.ts"
 import { announceDeployment } from "./address.ts"
+import { describeMissingGroup } from "./missing-group.ts"
 
 const POLL_INTERVAL_MS = 200
 /** Time after which `waitFor` prints what it is still waiting for. */
@@ -78,6 +80,15 @@ export class Deployment {
       group: this.manifest.group,
       expected: this.names,
       patienceMs: REPLICA_TIMEOUT_MS,
+    })
+  }
+
+  /** Like `survey`, but rejects with a `Failure` that explains a missing group. */
+  surveyExisting(): Promise<GroupStatusSnapshot> {
+    return this.survey().catch((cause: unknown) => {
+      if (!(cause instanceof UnknownGroup)) throw cause
+      const { message, next } = describeMissingGroup(this.manifest)
+      throw new Failure("failed", message, next)
     })
   }
 

@@ -47,7 +47,7 @@ export async function rescueActors(options: RescueOptions): Promise<void> {
       (await loadClasses({ ...manifest, actors: resolve(options.old), placeOf: () => "--old" }))
     const types = new Set(classes.actors.map((one) => defineActor(one).type))
     const actors = (old || classes).actors.filter((one) => types.has(defineActor(one).type))
-    const survey = await deployment.survey()
+    const survey = await deployment.surveyExisting()
     throwIfBlocked(blockerIn(survey, "snapshot"))
     const partitions = votingPartitionsOf({ connection, mode: classes.mode, survey })
     const sources = new RescueSources(options.from, await describeGroup(connection, GroupName(survey.group)))

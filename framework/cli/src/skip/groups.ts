@@ -1,11 +1,9 @@
-import { type Connection, openConnection, UnknownGroup } from "@lockstep/nats"
+import { type Connection, openConnection } from "@lockstep/nats"
 import { collectGroupStatus, type GroupStatusSnapshot } from "@lockstep/operator/readers"
-import { Failure } from "@lockstep/operator/text"
 import { modeFromRules, type ReplicationMode } from "@lockstep/replication"
 import { type Address, announceTarget, resolveAddress } from "../deployment/address.ts"
 import { Deployment } from "../deployment/deployment.ts"
 import { findUnlistedLiveGroups, readLiveModes } from "../deployment/live-groups.ts"
-import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { checkDescribed, withProject } from "../deployment/running-project.ts"
 
 /** A group of a deployment or of `lockstep dev`, with the operator's connection to it. */
@@ -33,13 +31,12 @@ export async function reachGroups(flags: {
   const { connection } = all[0] as Deployment // a project has a class
   const groups = all.map((deployment) => {
     const { manifest, classes } = deployment
-    const survey = (): Promise<GroupStatusSnapshot> =>
-      deployment.survey().catch((cause: unknown) => {
-        if (!(cause instanceof UnknownGroup)) throw cause
-        const { message, next } = describeMissingGroup(manifest)
-        throw new Failure("failed", message, next)
-      })
-    return { connection, group: manifest.group, mode: classes.mode, survey }
+    return {
+      connection,
+      group: manifest.group,
+      mode: classes.mode,
+      survey: () => deployment.surveyExisting(),
+    }
   })
   const unlisted = await findUnlistedLiveGroups(
     connection,
