@@ -268,5 +268,5 @@ it("under lockstep dev, a read migrates actors only on request", { timeout: 120_
     stderr: expect.stringContaining("--migrate"),
   })
   const { stdout } = await project.run("sql", "--csv", "--migrate", "select * from Counter order by count")
-  expect(stdout).toBe("key,count\na,200\n'=b,300\n")
+  expect(stdout).toBe(`key,count\na,200\n"'=b",300\n`)
 })

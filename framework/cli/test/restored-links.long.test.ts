@@ -28,14 +28,18 @@ it("a restore of one group never leaves a link from before a split", async () =>
     log: { ...log, copies: 1, servers: log.servers.slice(0, 1) },
     replicas: replicas.slice(0, 1),
     links: [["shop", "bank"]],
-    groups: { bank: { partitions: 4 } },
+    groups: { bank: { partitions: 8 } },
   })
   await writeManifest(bank.project, { ...manifest, groups: {} })
   bank.supervisor.start()
   await succeed("apply")
   await succeed("backup early.backup")
-  await writeManifest(bank.project, manifest)
+  await writeManifest(bank.project, { ...manifest, groups: { bank: { partitions: 4 } } })
   await succeed("apply")
+  // A second split can be cancelled like the first.
+  await writeManifest(bank.project, manifest)
+  const { stderr } = await bank.project.startSignalled(["Preparing the new", "SIGINT"], "apply").ended
+  expect(stderr).toContain("it was interrupted. The group is as it was.")
 
   await succeed("restore early.backup --group shop --replace")
   await succeed("call Payroll march pay --manifest lockstep.yaml")

@@ -177,6 +177,8 @@ async function runSteps(
     }
     if (isSettled && signal?.aborted === true)
       throw new SplitUnfinished(group.group, { problem: "it was interrupted", isSettled })
+    // An earlier split looks unsettled until all its partitions have answered.
+    if (isSettled && step.stage === "dividing") step = { ...step, stage: "reading" }
     isSettled &&= step.stage === "reading" || step.stage === "preparing"
     try {
       const running = step.actions.map((action) => carryOut(action, { connection, group, survey }))

@@ -220,9 +220,7 @@ export class SplitOperator {
     const logs = survey.missingLogsOf(decision)
     if (pending[0] !== undefined) {
       const why = `${nameOf(pending[0].address)} has not applied the decision`
-      // The attempt may have been settled long ago.
-      const stage = pending.every(({ facts }) => facts === undefined) ? "reading" : "dividing"
-      return wait(stage, why, [...commands, ...logs])
+      return wait("dividing", why, [...commands, ...logs])
     }
     if (logs.length > 0) return wait("starting", "the new partitions lack their rosters", logs)
     const parents = survey.parentsOf(decision)

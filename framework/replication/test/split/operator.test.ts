@@ -20,11 +20,15 @@ function heldBy(hold: SplitAttempt): Partial<SplitFacts> {
   return { hold, isDrained: true, attempts: [[hold.group, hold.number]] }
 }
 
-/** Returns a new operator's first step. Each partition has one voter, which has prepared. */
-function stepOf(group: GroupName, partitions: number, all: Record<string, Partial<SplitFacts>>) {
+/** Describes the actions of a new operator's first step. Each partition has one voter, which has prepared. */
+function actionsOf(
+  group: GroupName,
+  partitions: number,
+  all: Record<string, Partial<SplitFacts>>,
+): ReadonlyArray<string> {
   const operator = new SplitOperator({ group, partitions, tags: false, holdMsMax: 1000, graceMs: 0 })
   const open = { partitions: 1, attempts: [], decision: undefined, isDrained: false, roster, linked: [] }
-  return operator.step(
+  const step = operator.step(
     {
       published: 1,
       isGone: () => false,
@@ -36,10 +40,6 @@ function stepOf(group: GroupName, partitions: number, all: Record<string, Partia
     },
     0,
   )
-}
-
-function actionsOf(...world: Parameters<typeof stepOf>): ReadonlyArray<string> {
-  const step = stepOf(...world)
   return (step._tag === "Wait" ? step.actions : []).map((action) => {
     if (action._tag !== "Append") return action._tag
     const entry = STATE_MACHINE_ENTRIES.decode(action.bytes)
@@ -60,12 +60,6 @@ describe("the operator of a split", () => {
     expect(actionsOf(shop, 2, { "shop/0": heldBy(second), "bank/0": heldBy(first) })).toEqual([
       "Hold to bank/0",
     ])
-  })
-
-  it("is still reading, and can be interrupted, until it knows whether an earlier attempt was settled", () => {
-    const split = { partitions: 2, decision: first, attempts: [[shop, 1] as const] }
-    expect(stepOf(shop, 4, { "shop/0": split })).toMatchObject({ stage: "reading" })
-    expect(stepOf(shop, 4, { "shop/0": split, "bank/0": heldBy(first) })).toMatchObject({ stage: "dividing" })
   })
 
   it("takes up an attempt that a restore has made its group forget, and cancels it", () => {
