@@ -9,7 +9,6 @@ import {
 } from "@lockstep/nats"
 import { type ReplicaReport, until } from "@lockstep/runtime"
 import { askVoters, SplitPending, unsettledSplitOf } from "./split-state.ts"
-import { Failure } from "./text/index.ts"
 
 /**
  * The operations that each activity must wait for. It works beside all others. A restore that has deleted a group's
@@ -34,10 +33,10 @@ const AWAITED = {
   startEmpty: ["restoring"],
 } as const satisfies Record<string, ReadonlyArray<keyof typeof REPORTED | LockedOperation>>
 
-type Activity = keyof typeof AWAITED
+export type Activity = keyof typeof AWAITED
 
 /** An operation that is running or was interrupted, and the way to end it. */
-interface UnfinishedOperation {
+export interface UnfinishedOperation {
   readonly found: string
   readonly remedy: string
 }
@@ -126,22 +125,6 @@ export async function findBlocker(
   }
   const descriptor = await describeGroup(connection, group).catch(() => undefined)
   return descriptor && blockerIn(await askVoters(connection, descriptor), activity, names)
-}
-
-/** Rejects with a `Failure` if the activity must wait for an operation on one of these groups. */
-export async function checkUnblocked(
-  connection: Connection,
-  activity: Activity,
-  { groups, names }: { readonly groups: ReadonlyArray<string>; readonly names?: ReadonlyArray<string> },
-): Promise<void> {
-  const blockers = groups.map((group) => findBlocker({ connection, group }, activity, names))
-  for (const blocker of await Promise.all(blockers)) throwIfBlocked(blocker)
-}
-
-export function throwIfBlocked(blocker: UnfinishedOperation | undefined): void {
-  if (blocker === undefined) return
-  const { found, remedy } = blocker
-  throw new Failure("refused", `${found}. Nothing was changed.`, `${remedy}. Then run the same command again`)
 }
 
 /** Rejects with SplitPending unless the group's voters, links and schema may change. */

@@ -1,5 +1,6 @@
 import {
   type Connection,
+  deleteStream,
   isPermitted,
   openConnection,
   readStreamInfo,
@@ -70,7 +71,13 @@ it.for([
     expect(
       await problemOf(connection, { _tag: "Delete", stream: "OLD" }, fitting, reserve("OLD", 40, copies)),
     ).toBeUndefined()
-    expect(await create(connection, excessive).catch(() => false)).toBe(false)
+    // A cluster's leader may not know of the first reservation yet.
+    const isAccepted = async (): Promise<boolean> => {
+      const accepted = await create(connection, excessive).catch(() => false)
+      if (accepted) await deleteStream(connection, excessive.stream)
+      return accepted
+    }
+    await expect.poll(isAccepted, { timeout: 30_000, interval: 1000 }).toBe(false)
     await expect.poll(() => create(connection, fitting), { timeout: 30_000 }).toBe(true)
   },
 )

@@ -1,7 +1,11 @@
 import { invariant } from "@lockstep/core"
-import { blockerIn, type SplitRisks, throwIfBlocked } from "@lockstep/operator"
+import { blockerIn, type SplitRisks } from "@lockstep/operator"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
-import { describeReplicasWithoutTags, type GroupStatusSnapshot } from "@lockstep/operator/readers"
+import {
+  describeReplicasWithoutTags,
+  type GroupStatusSnapshot,
+  throwIfBlocked,
+} from "@lockstep/operator/readers"
 import { checkNames } from "../deployment/replica-selection.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { Deployment } from "../deployment/deployment.ts"

@@ -9,8 +9,8 @@ import {
   UnsafeSetting,
   tagsObstacleOf,
 } from "@lockstep/nats"
-import { releaseSeeds, firstPlacementOf, checkUnblocked } from "@lockstep/operator"
-import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { releaseSeeds, firstPlacementOf } from "@lockstep/operator"
+import { type GroupStatusSnapshot, checkUnblocked } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { CHECKPOINT_EVERY_BATCHES, purposeOf } from "@lockstep/runtime"
 import { acceptedRisksOf } from "../manifest/existing-cluster.ts"

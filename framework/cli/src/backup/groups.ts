@@ -1,5 +1,5 @@
 import { type Connection, listGroups } from "@lockstep/nats"
-import { checkUnblocked } from "@lockstep/operator"
+import { checkUnblocked } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { findEvidenceOfGroup } from "../apply/lost-log.ts"
 import { retryWhileUnavailable } from "../deployment/deployment.ts"

@@ -1,6 +1,6 @@
 import { type Connection, listGroups, openConnection, UnknownGroup } from "@lockstep/nats"
-import { MessagingRefused, MessagingUnconfirmed, checkUnblocked } from "@lockstep/operator"
-import { GroupOutboxes } from "@lockstep/operator/readers"
+import { MessagingRefused, MessagingUnconfirmed } from "@lockstep/operator"
+import { GroupOutboxes, checkUnblocked } from "@lockstep/operator/readers"
 import { Failure, flagsOf } from "@lockstep/operator/text"
 import { type Address, announceTarget, DEFAULT_MANIFEST, resolveAddress } from "../deployment/address.ts"
 import { selectGroups } from "../deployment/group-selection.ts"

@@ -9,7 +9,7 @@ import {
   rowContentsOf,
 } from "@lockstep/actor"
 import { decodeState, encode, encodeState, InvalidArgument } from "@lockstep/core"
-import { checkUnblocked } from "@lockstep/operator"
+import { checkUnblocked } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import { decodeBucket, exportedFieldsOf, modeFromRules, storedDocumentOf } from "@lockstep/replication"
 import { SnapshotFailed } from "@lockstep/runtime"

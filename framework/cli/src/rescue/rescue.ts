@@ -2,7 +2,7 @@ import { resolve } from "node:path"
 import { type ActorClass, defineActor, idempotencyKeysOf, rowContentsOf } from "@lockstep/actor"
 import { GroupName, invariant, partitionOf } from "@lockstep/core"
 import { describeGroup } from "@lockstep/nats"
-import { blockerIn, throwIfBlocked } from "@lockstep/operator"
+import { blockerIn } from "@lockstep/operator"
 import {
   downloadLatestSnapshot,
   findRecordings,
@@ -12,6 +12,7 @@ import {
   votingPartitionsOf,
   erasedNamesIn,
   erasedNameOf,
+  throwIfBlocked,
 } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import type { Erasure } from "@lockstep/replication"

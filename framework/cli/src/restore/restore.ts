@@ -1,6 +1,5 @@
 import { type Connection, deleteStream, listGroups, openConnection } from "@lockstep/nats"
-import { checkUnblocked } from "@lockstep/operator"
-import { erasedActorsIn, erasedNameOf } from "@lockstep/operator/readers"
+import { erasedActorsIn, erasedNameOf, checkUnblocked } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
 import { Deployment, retryWhileUnavailable } from "../deployment/deployment.ts"

@@ -62,7 +62,7 @@ export async function showRun(flags: RunFlags & { readonly json: boolean }): Pro
   return withProjectOf(flags, addressOfRun(flags.id).group, async (target) => {
     const run = await requireRun(target, flags.id, ALL_DETAILS)
     await using activity = observeActivity(
-      target.all.map(({ name }) => ({ ...target.address.options, group: name })),
+      target.all.map(({ name, voters }) => ({ ...target.address.options, group: name, awaited: voters })),
     )
     const exceptions = await findRunExceptions(run, () => activity.look())
     const [{ endedMs }, steps] = [run, run.steps.map(jsonOfStep)]

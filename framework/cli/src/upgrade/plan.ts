@@ -1,7 +1,12 @@
 import { type ActorClass, defineActor } from "@lockstep/actor"
 import { UnknownGroup } from "@lockstep/nats"
-import { blockerIn, throwIfBlocked } from "@lockstep/operator"
-import { type GroupStatusSnapshot, describeStuckCall, stuckCallsOf } from "@lockstep/operator/readers"
+import { blockerIn } from "@lockstep/operator"
+import {
+  type GroupStatusSnapshot,
+  describeStuckCall,
+  stuckCallsOf,
+  throwIfBlocked,
+} from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import {
   type CandidateBuild,

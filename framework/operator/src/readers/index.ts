@@ -112,3 +112,4 @@ export {
 } from "./erasure-recorder.ts"
 export { record, recordingIn } from "./recording.ts"
 export { findRoomObstacle, readLimits, type StreamChange } from "./room.ts"
+export { checkUnblocked, throwIfBlocked } from "./refusal.ts"

@@ -41,6 +41,15 @@ interface FieldShape {
 
 /** Returns a class's shape (its name, version and fields), found by inspecting a newly constructed actor. */
 export function classShapeOf(definition: ActorDefinition): ClassShape {
+  const shape = SHAPES.get(definition) ?? findShape(definition)
+  SHAPES.set(definition, shape)
+  return shape
+}
+
+/** Finding a shape runs the class's constructor, which an operator's question must not do. */
+const SHAPES = new WeakMap<ActorDefinition, ClassShape>()
+
+function findShape(definition: ActorDefinition): ClassShape {
   const state = crdtStateAdapterOf(definition)
   const walk = { values: definition.values, seen: new Set<object>() }
   const fields = Object.entries(newActor(definition.actorClass)).flatMap(([path, value]) =>

@@ -13,7 +13,7 @@ import {
   type Unanswered,
 } from "@lockstep/runtime"
 import { errorMessageOf, Failure } from "../../text/failure.ts"
-import { checkUnblocked } from "../../unfinished.ts"
+import { checkUnblocked } from "../refusal.ts"
 import type { GroupStatusQueryOptions } from "../status/survey.ts"
 import { ANSWER_SCHEMAS, type OperatorQuestion } from "./answers.ts"
 import { compareCopies } from "./comparison.ts"

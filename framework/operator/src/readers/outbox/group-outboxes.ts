@@ -79,6 +79,10 @@ export class GroupOutboxes {
     return this.#group.rosters.map((_, index) => Partition(index))
   }
 
+  get voters(): ReadonlyArray<string> {
+    return [...new Set(this.#group.rosters.flatMap(({ voters }) => voters))]
+  }
+
   partitionOf(actor: { readonly type: string; readonly key: string }): Partition {
     return partitionOf(actor, this.#group)
   }

@@ -12,6 +12,8 @@ export interface RunException {
 const EXCEPTIONS_MAX = 5
 /** A step has the log's time, and an exception that of its replica. */
 const CLOCK_SKEW_MS = 1000
+/** Busy replicas execute an entry after its time. */
+const LAG_MS_MAX = 30_000
 
 /**
  * Returns the different exceptions of a failed or suspended run. Its outcome has only a name, because callers read it.
@@ -23,9 +25,9 @@ export async function findRunExceptions(
 ): Promise<ReadonlyArray<RunException>> {
   if (run.state !== "failed" && run.state !== "suspended") return []
   const failed = run.steps.filter(({ error }) => error !== undefined)
-  const recent = (await readRecent()).errors.filter(
-    (error) => error.id.includes(run.token) || failed.some((step) => isOfStep(error, step, run)),
-  )
+  const { errors } = await readRecent()
+  const ofSteps = new Set(failed.flatMap((step) => exceptionsOfStep(errors, step, run)))
+  const recent = errors.filter((error) => error.id.includes(run.token) || ofSteps.has(error))
   const replayed = run.stack === undefined ? [] : [{ ...run, method: run.workflow, stack: run.stack }]
   const all = [...recent, ...replayed].map((error) => ({ place: placeOf(error), stack: error.stack }))
   const alike = Map.groupBy(all, ({ place, stack }) => `${place} ${stack.split("\n", 1)[0]}`)
@@ -33,13 +35,20 @@ export async function findRunExceptions(
 }
 
 /** A called method does not know the run, so its exception is recognised by actor, caller and time. */
-function isOfStep(error: ThrownError, step: DetailedStep, run: RunDetails): boolean {
-  return (
-    step.target === placeOf(error) &&
-    (step.kind === "child" || error.caller.endsWith(`:${run.type}:${run.key}`)) &&
-    error.timeMs >= step.startedMs - CLOCK_SKEW_MS &&
-    error.timeMs <= (step.endedMs ?? Infinity) + CLOCK_SKEW_MS
+function exceptionsOfStep(
+  newestFirst: ReadonlyArray<ThrownError>,
+  step: DetailedStep,
+  run: RunDetails,
+): ReadonlyArray<ThrownError> {
+  const later = newestFirst.filter(
+    (error) =>
+      step.target === placeOf(error) &&
+      (step.kind === "child" || error.caller.endsWith(`:${run.type}:${run.key}`)) &&
+      error.timeMs >= step.startedMs - CLOCK_SKEW_MS,
   )
+  const endedMs = step.endedMs ?? Infinity
+  const timely = later.filter(({ timeMs }) => timeMs <= endedMs + CLOCK_SKEW_MS)
+  return timely.length > 0 ? timely : later.slice(-1).filter(({ timeMs }) => timeMs <= endedMs + LAG_MS_MAX)
 }
 
 function placeOf({ type, key, method }: Pick<ThrownError, "type" | "key" | "method">): string {
