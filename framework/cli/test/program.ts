@@ -39,8 +39,8 @@ export class Project implements Disposable {
   }
 
   /**
-   * Like `start`, but the process gets a signal at the moment when it has printed these texts in order, or sent them to a
-   * server. It prints the signal's name.
+   * Spawns `lockstep …`, and signals it once it has printed these texts in order, or sent them to a server. The process
+   * prints the signal's name first.
    */
   startSignalled(
     trigger: readonly [...texts: Array<string>, NodeJS.Signals],

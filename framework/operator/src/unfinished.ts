@@ -11,13 +11,13 @@ import { type ReplicaReport, until } from "@lockstep/runtime"
 import { askVoters, SplitPending, unsettledSplitOf } from "./split-state.ts"
 
 /**
- * The operations that each activity must wait for. It works beside all others. A restore that has deleted a group's
- * logs stops everything else, because the group is then missing.
+ * This table lists the operations that each activity must wait for. An activity may run beside any operation that its
+ * row omits. A restore that has deleted a group's logs needs no entry, because other commands find the group missing.
  *
- * This table gives early refusals with a remedy. Safety does not rest on it: an operation may begin after the check.
+ * The table gives early refusals with a remedy. Safety does not rest on it: an operation may begin after the check.
  */
 const AWAITED = {
-  /** Reading or changing actors, runs, channels and dead letters without a client, which would follow the split. */
+  /** The commands for actors, runs, channels and dead letters that ask only the partitions in the metadata. */
   inspection: ["division"],
   /** A backup, an export, a query or a rescue. */
   snapshot: ["split"],
@@ -47,7 +47,7 @@ interface ReportedGroup {
   readonly replicas: ReadonlyArray<ReplicaReport>
 }
 
-/** `names` are the manifest's replicas. Without them, a temporary voter cannot be told from a replica of its name. */
+/** `names` are the manifest's replicas. They tell an upgrade's temporary voter from a replica named `surge`. */
 type Detector = (group: ReportedGroup, names?: ReadonlyArray<string>) => UnfinishedOperation | undefined
 
 /** The operations that show in the replicas' reports. */
@@ -96,7 +96,7 @@ const LOCKED = {
 
 type LockedOperation = keyof typeof LOCKED
 
-/** Long enough for the servers to notice that the last holder has gone. */
+/** The servers need a moment to notice that a lock's holder has gone. */
 const LOCK_WAIT = { timeoutMs: 3000, intervalMs: 200 }
 
 /** Returns an operation that the activity must wait for, as far as the replicas' reports show it. */
@@ -111,7 +111,10 @@ export function blockerIn(
   return detectors.map((detect) => detect(group, names)).find((found) => found !== undefined)
 }
 
-/** Like {@link blockerIn}, but asks the replicas and the servers. The activity itself reports an unreachable group. */
+/**
+ * Asks the servers and the replicas for an operation that the activity must wait for. An unreachable group has none,
+ * because the activity reports that problem itself.
+ */
 export async function findBlocker(
   { connection, group: name }: { readonly connection: Connection; readonly group: string },
   activity: Activity,

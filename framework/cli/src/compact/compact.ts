@@ -59,7 +59,10 @@ async function remainsAfterCompacting(
   try {
     return (await compactGroupOver(connection, { group: manifest.group, ...options })).remains
   } catch (cause) {
-    if (cause instanceof UnknownGroup) return Object.values(describeMissingGroup(manifest))
+    if (cause instanceof UnknownGroup) {
+      const { message, next } = describeMissingGroup(manifest)
+      return [message, next]
+    }
     if (cause instanceof LogUnavailable) return [cause.detail]
     throw cause
   }

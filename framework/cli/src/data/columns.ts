@@ -39,7 +39,7 @@ interface Column extends TextField {
   readonly isTyped: boolean
 }
 
-/** As seconds, such a number would lie beyond the year 5000. */
+/** Matches a time in milliseconds since 1970. Read as seconds, such a number would lie beyond the year 5000. */
 const MILLISECONDS = /^-?\d{12,13}$/
 const LEFT_OUT = Symbol("left out")
 const CONTAINERS: ReadonlySet<string | undefined> = new Set(["Array", "Object", "Set", "Map", undefined])

@@ -43,7 +43,10 @@ const FORMULA = /^'*(\s*[=+@-]|[\t\r])/
 /** Matches what other tools write for a missing value. */
 export const LIKE_NULL = /^(\\N|NULL|null|None|NaN|nan|NaT|NA|<NA>|#?N\/A)$/
 
-/** Returns text as a CSV cell. An apostrophe marks a formula as text. Quotes tell text from null, and that mark from an apostrophe. */
+/**
+ * Returns text as a CSV cell. A leading apostrophe keeps a spreadsheet from running a formula. Such a cell is quoted, so
+ * that an import removes the apostrophe without a warning. Text that looks like null is quoted too.
+ */
 export function csvCellOf(text: string): string {
   const safe = FORMULA.test(text) ? `'${text}` : text
   return /[",;|\t\r\n]|^\s|\s$|^$/.test(safe) || LIKE_NULL.test(safe) || safe !== text

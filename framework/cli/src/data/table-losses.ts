@@ -56,7 +56,10 @@ export function tableLossOf(fields: Fields, declared: ClassFields | undefined): 
   return exact === undefined ? undefined : "the holes, Buffers, or shared or frozen objects"
 }
 
-/** An import asks about these cells only while it can tell a query's JSON from any other, which reformatting ends. */
+/**
+ * Describes a field whose type a query's JSON does not show. An import asks for that type, but only if it recognises the
+ * query's layout, which reformatting destroys.
+ */
 export function jsonLossOf(fields: Fields, declared: ClassFields | undefined): string | undefined {
   const [name] =
     Object.entries(fields).find(([field, value]) => {

@@ -83,7 +83,7 @@ export class Deployment {
     })
   }
 
-  /** Like `survey`, but rejects with a `Failure` that explains a missing group. */
+  /** Surveys the group. Rejects with a `Failure` that names the remedy if the group is missing. */
   surveyExisting(): Promise<GroupStatusSnapshot> {
     return this.survey().catch((cause: unknown) => {
       if (!(cause instanceof UnknownGroup)) throw cause

@@ -133,7 +133,7 @@ class GroupCompaction {
     return [...this.#remains]
   }
 
-  /** A split copies actors into partitions that this compaction does not know. */
+  /** Records a split as a cause of incomplete erasure, because its new partitions hold copies of the actors. */
   async #isUndivided(): Promise<boolean> {
     const [connection, { group, partitions }] = [this.#connection, this.#group]
     const blocker = await findBlocker({ connection, group }, "compaction")

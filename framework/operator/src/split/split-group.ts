@@ -121,7 +121,7 @@ export async function carryOutSplit(
   options: CarryOutOptions,
 ): Promise<void> {
   const { group } = plan.group
-  using _ = await lockOperation(connection, group, "placing") // operators of splits may overlap
+  using _ = await lockOperation(connection, group, "placing") // a taken lock is no obstacle to a split
   try {
     if (plan.to > plan.from) await fitSplitLogs(connection, group, plan.to)
     if (plan.to > plan.from || plan.isUnsettled) await runWatchedSteps(connection, plan, options)

@@ -97,7 +97,10 @@ const PAUSE_COSTS = {
 }
 const REPORT_TIMEOUT_MS = 5000
 
-/** Checks that a group can get this many partitions. `names` are the manifest's replicas. Changes nothing. Rejects with SplitRefused. */
+/**
+ * Checks that a group can get this many partitions. `names` are the manifest's replicas. Changes nothing. Rejects with
+ * SplitRefused.
+ */
 export async function planSplit(
   connection: Connection,
   name: GroupName,

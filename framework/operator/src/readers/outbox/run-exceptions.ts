@@ -12,7 +12,7 @@ export interface RunException {
 const EXCEPTIONS_MAX = 5
 /** A step has the log's time, and an exception that of its replica. */
 const CLOCK_SKEW_MS = 1000
-/** Busy replicas execute an entry after its time. */
+/** A busy replica may execute an entry this long after the log has stored it. */
 const LAG_MS_MAX = 30_000
 
 /**
