@@ -116,7 +116,7 @@ export class Backup {
 
   /**
    * Whether the log lists an earlier process of this replica as in sync, and the disk is not the one that it had.
-   * The folder may be empty or outdated, as when a volume is not mounted. Merely lagging does not count.
+   * The folder may be empty or outdated, as when a volume is not mounted. A lag of seconds does not count.
    */
   get hasLostWrites(): boolean {
     const { terms, store, identity, options, rules } = this.#state
@@ -129,7 +129,7 @@ export class Backup {
     const wasAlone =
       terms.roster.voters.some((voter) => voter !== identity.replica) &&
       [primary, ...inSync].every((other) => other?.replica === identity.replica)
-    return last < start || (wasAlone && last < committed && this.#allowsUncleanElection)
+    return last < start || (last < (wasAlone ? committed : terms.settled) && this.#allowsUncleanElection)
   }
 
   /** Returns undefined if this replica may stand for election by itself. */

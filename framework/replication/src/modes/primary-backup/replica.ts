@@ -76,6 +76,8 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   #compaction: Compaction | undefined
   /** The first entry after a gap in the log, or 0 if no gap was found. */
   #firstSeqAfterGap = 0
+  /** Whether the replica has, at some time since it caught up with the log, held all records that the log calls committed. */
+  #hasCopiedRecords = false
   #outputs: Array<ReplicaOutput> = []
   /** The last entry that was already in the log when this replica started. */
   #replayUntil: number | undefined
@@ -124,11 +126,12 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       this.#isCaughtUp && this.#running._tag === "Following" && this.#logCursor.waitReason === undefined
     const backup = isCurrent && halted === undefined && this.#role instanceof Backup ? this.#role : undefined
     const lostWrites = backup && this.#describeLostWrites(backup)
+    const role = rosterRoleOf(this.#state)
     return {
       applied,
       chain,
       from: Math.max(1, applied),
-      caughtUp: isCurrent && lostWrites === undefined,
+      caughtUp: isCurrent && lostWrites === undefined && (this.#hasCopiedRecords || role !== "voter"),
       halted,
       actors,
       resident: actors,
@@ -137,7 +140,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       stable: lastCheckpoint.position,
       durable: lastCheckpoint.position,
       roster: this.#terms.roster,
-      role: rosterRoleOf(this.#state),
+      role,
       onProbation: this.#options.probation === "open",
       probation: this.#options.probation,
       schema: supportedSchemaOf(this.#state),
@@ -158,7 +161,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   }
 
   #describeLostWrites({ hasLostWrites, isFollowingPrimary }: Backup): string | undefined {
-    if (!hasLostWrites || isFollowingPrimary) return undefined
+    if (isFollowingPrimary || !(hasLostWrites || this.#terms.lacksEligibleCandidate)) return undefined
     return this.#state.rules.replication === "asynchronous"
       ? `${LOST_WRITES}, run lockstep apply --accept-loss, which elects the most advanced replica`
       : `${LOST_WRITES}, restore a backup`
@@ -189,6 +192,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     try {
       if (this.#canReadOutbox) this.#handleInput(input)
       if (isRunning(this.#phase)) this.#finishStep()
+      this.#hasCopiedRecords ||= this.#isCaughtUp && this.#store.history.last >= this.#terms.current.committed
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause
       this.#rejoin("store-damaged", cause.message)

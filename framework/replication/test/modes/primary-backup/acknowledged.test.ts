@@ -126,6 +126,21 @@ describe("an acknowledged write", () => {
     },
   )
 
+  it("calls a backup with a new disk ready only once it has copied the committed records", () => {
+    const { group, first } = startGroup(SYNCHRONOUS)
+    add(group, 1)
+    group.advance(2000)
+    group.stop(first)
+    group.node(first).disk.journal = []
+    group.network.isLost = (to, bytes) => to === first && hasRecords(bytes)
+    group.start(first)
+    group.advance(5000)
+    expect(group.replica(first).status.caughtUp).toBe(false)
+    group.network.isLost = () => false
+    group.advance(3000)
+    expect(group.replica(first).status.caughtUp).toBe(true)
+  })
+
   it("still needs the same number of disks if an operator removes a replica after the lease expired", () => {
     const { group, primary, first, second } = startGroup(SEMI_SYNCHRONOUS)
     add(group, 1)

@@ -74,6 +74,23 @@ it("does not let an empty replica replace its own candidacy with history", () =>
   expect(read(group)).toEqual(FIVE)
 })
 
+it("does not elect a disk that is long outdated, although no term has begun since it was used", () => {
+  const group = startGroup("asynchronous")
+  const remount = unmount(group, r2)
+  group.advance(2000)
+  for (let i = 0; i < 5; i++) {
+    group.call("add", "a", 1)
+    group.advance(5000)
+  }
+  for (const name of group.names) group.stop(name)
+  remount()
+  const [, remountLatest] = [r0, r1].map((name) => unmount(group, name))
+  group.advance(5000)
+  expect(group.replica(r2).status).toMatchObject({ caughtUp: false, term: { term: 1 } })
+  remountLatest?.()
+  expect(read(group)).toMatchObject({ outcome: { value: 10 } })
+})
+
 it("sets nothing aside for a record that was never acknowledged", () => {
   const group = startGroup("semi-synchronous")
   group.network.isLost = () => true
