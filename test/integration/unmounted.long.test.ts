@@ -20,6 +20,20 @@ class Tally {
   }
 }
 
+@Replicated({
+  name: "test/SynchronousTally",
+  version: 1,
+  mode: primaryBackup({ replication: "synchronous" }),
+})
+class SynchronousTally {
+  count = 0
+
+  @Command()
+  add(): number {
+    return ++this.count
+  }
+}
+
 function mergedTally(mode: ReturnType<typeof multiMaster | typeof leaderless>) {
   @Replicated({ name: "test/Merged", version: 1, mode })
   class Merged {
@@ -86,6 +100,91 @@ it.concurrent.each(MERGED)(
     await group.start("r0", { dataDir: group.dataDir("r0-empty"), acceptDataLoss: [id] })
     await caughtUp(group.hosts)
     expect(await add(group, type)).toBe(1)
+  },
+  120_000,
+)
+
+/** Moves one replica after the other to a temporary folder, and counts from one to two there. */
+async function unmountInTurn(group: HostGroup, type: Type): Promise<void> {
+  await add(group, type)
+  await restartInTurn(group, (name) => `${name}-temporary`)
+  expect(await add(group, type)).toBe(2)
+  await sleep(1000) // for a renewal
+}
+
+async function restartInTurn(
+  group: HostGroup,
+  folderOf: (name: string) => string,
+  names = group.names,
+): Promise<void> {
+  for (const name of names) {
+    await group.stop(name)
+    await group.start(name, { dataDir: group.dataDir(folderOf(name)) })
+    await caughtUp(group.hosts)
+  }
+}
+
+it.concurrent.each([
+  { mode: "primaryBackup", type: Tally },
+  { mode: "synchronous", type: SynchronousTally },
+  ...MERGED,
+])(
+  "$mode serves nothing from outdated disks that return together, and everything if they return in turn",
+  async ({ type }) => {
+    await using group = await HostGroup.start([type])
+    await unmountInTurn(group, type)
+    await group.stopAll()
+    for (const name of group.names) await group.start(name)
+    await using client = await group.connect({ limits: { deadlineMs: 8000 } })
+    await expect(client.actor<{ add(): number }>(type, "t").add()).rejects.toHaveProperty("_tag")
+    expect(group.hosts.filter((one) => one.caughtUp)).toEqual([])
+    expect(group.hosts.map(({ status }) => status[0]?.waits)).toContainEqual(
+      expect.stringContaining("mounted"),
+    )
+    await group.stopAll()
+    for (const name of group.names) await group.start(name, { dataDir: group.dataDir(`${name}-temporary`) })
+    await caughtUp(group.hosts)
+    await restartInTurn(group, (name) => name)
+    expect(await add(group, type)).toBe(3)
+  },
+  120_000,
+)
+
+it.concurrent.each(MERGED)(
+  "$mode takes its disks back together if the temporary folders have acknowledged nothing",
+  async ({ type }) => {
+    await using group = await HostGroup.start([type])
+    await add(group, type)
+    await restartInTurn(group, (name) => `${name}-temporary`)
+    await sleep(3000)
+    await group.stopAll()
+    await group.startAll()
+    expect(await add(group, type)).toBe(2)
+  },
+  120_000,
+)
+
+it.concurrent.each(MERGED)(
+  "$mode goes on with outdated disks if the loss is accepted, and a temporary folder still passes its writes on",
+  async ({ type }) => {
+    await using group = await HostGroup.start([type])
+    await unmountInTurn(group, type)
+    await group.stopAll()
+    for (const name of group.names) await group.start(name)
+    for (const name of group.names) {
+      const acceptDataLoss = /LOCKSTEP_ACCEPT_DATA_LOSS=(\S+)\)/
+        .exec(group.host(name).status[0]?.waits ?? "")
+        ?.slice(1)
+      await group.stop(name)
+      await group.start(name, { acceptDataLoss: acceptDataLoss ?? [] })
+    }
+    await caughtUp(group.hosts)
+    expect(await add(group, type)).toBe(2)
+    await group.stop("r0")
+    await group.start("r0", { dataDir: group.dataDir("r0-temporary") })
+    await caughtUp(group.hosts)
+    await restartInTurn(group, (name) => name, group.names.toReversed())
+    expect(await add(group, type)).toBe(4)
   },
   120_000,
 )

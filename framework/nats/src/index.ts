@@ -29,7 +29,7 @@ export {
 export { type SiteCluster, startSiteCluster } from "./dev-server/sites.ts"
 export { TcpRelay } from "./dev-server/tcp-relay.ts"
 export { readBackupTime, writeBackupTime } from "./group/backup-record.ts"
-export { recordFirstReplicaStart } from "./group/first-start.ts"
+export { recordReplicaStart } from "./group/first-start.ts"
 export {
   createGroup,
   describeGroup,

@@ -7,7 +7,7 @@ import { entrySubject, streamName } from "../log/subjects.ts"
 
 /**
  * A stream metadata key that marks a log as having supported start markers since its creation. A start marker
- * is a log entry that a replica appends when it first starts. Only in a log with this key does a missing
+ * is a log entry that a replica appends when it first starts, and for each later disk. Only in a log with this key does a missing
  * marker prove that a replica has never started.
  */
 export const START_MARKERS_ENABLED_METADATA_KEY = "lockstep.starts"
@@ -19,20 +19,20 @@ export const START_MARKERS_ENABLED_METADATA_KEY = "lockstep.starts"
 const STARTED = Buffer.from("started")
 
 /**
- * Determines whether this is the replica's first start. Appends a start marker to the log, unless the replica
- * already has a marker or the log predates start markers. Returns `"unknown"` unless the log proves
- * that the start is the first, or a later one.
+ * Determines whether this is the replica's first start, and counts its start markers. Appends a marker if the replica
+ * has none or uses a new disk, unless the log predates start markers. The `start` is `"unknown"` unless the log proves
+ * that it is the first, or a later one.
  *
  * Rejects with LogUnavailable if the log cannot be read or written. After such a failure, the replica must
  * not serve requests. Without the marker, its next start would be mistaken for its first.
  */
-export function recordFirstReplicaStart(
+export function recordReplicaStart(
   connection: Connection,
-  log: LogRef,
-  replica: ReplicaId,
-): Promise<"first" | "later" | "unknown"> {
-  const stream = streamName(log.group, log.partition)
-  const subject = entrySubject(log.group, log.partition, { replica })
+  { group, partition, replica }: LogRef & { readonly replica: ReplicaId },
+  { isNewDisk = false }: { readonly isNewDisk?: boolean } = {},
+): Promise<{ readonly start: "first" | "later" | "unknown"; readonly markers: number }> {
+  const stream = streamName(group, partition)
+  const subject = entrySubject(group, partition, { replica })
   let ownSeq: number | undefined
   return callJetStreamWithRetries(
     connection,
@@ -40,9 +40,11 @@ export function recordFirstReplicaStart(
     async (streams) => {
       if (ownSeq === undefined) {
         const { config, state } = await streams.info(stream, { subjects_filter: subject })
-        if (config.metadata?.[START_MARKERS_ENABLED_METADATA_KEY] === undefined) return "unknown"
-        if (state.subjects?.[subject] !== undefined) return "later"
-        const result = await append(connection, { ...log, writer: { replica } }, STARTED)
+        if (config.metadata?.[START_MARKERS_ENABLED_METADATA_KEY] === undefined)
+          return { start: "unknown", markers: 0 }
+        const markers = state.subjects?.[subject]
+        if (markers !== undefined && !isNewDisk) return { start: "later", markers }
+        const result = await append(connection, { group, partition, writer: { replica } }, STARTED)
         if (result._tag !== "Appended") throw new Error(result.detail)
         ownSeq = result.seq
       }
@@ -53,7 +55,8 @@ export function recordFirstReplicaStart(
           "could not check whether this replica has started before: the NATS server that replied has an outdated copy of the log",
         )
       const isComplete = state.messages === state.last_seq
-      return isComplete && state.subjects?.[subject] === 1 ? "first" : "unknown"
+      const markers = state.subjects?.[subject] ?? 0
+      return { start: isComplete && markers === 1 ? "first" : "unknown", markers }
     },
   )
 }

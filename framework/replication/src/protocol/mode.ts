@@ -241,10 +241,11 @@ export interface ReplicaOptions extends PartitionMembership {
   /** The state of the disk at startup, for modes that read no log. Default: `"intact"`. */
   readonly disk?: DiskState
   /**
-   * True if the lost disk may only be unmounted. Recovery then needs a peer that has its data, because replicas with
-   * empty folders would otherwise recover nothing from each other, and serve that.
+   * How many peers must have their data before this replica recovers. An empty folder needs one, because such replicas
+   * would otherwise recover nothing from each other, and serve that. An outdated disk needs all, because replicas that
+   * get such disks back together may have held the only copies of a write.
    */
-  readonly needsIntactPeer?: boolean
+  readonly needsIntactPeers?: "one" | "all"
   /**
    * If true, a replica that has lost its disk recovers from the peers that respond, without waiting for the
    * others. An operator sets this, accepting that acknowledged writes may be lost.

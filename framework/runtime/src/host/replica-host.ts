@@ -136,6 +136,7 @@ export class ReplicaHost {
     const { applied: seq, actors } = protocol.status
     if (isRestored && seq > 0) onEvent({ event: "restored", partition, seq, actors })
     this.#reportLoss()
+    void this.#disk?.lateFailure.then((error) => error && this.#closing === undefined && this.#fail(error))
     this.#oldCallers = started.oldCallers
     if (mode.restore?.inherit !== undefined) this.divider = this.#createDivider(started)
     const identity = logIdentityOf(group, partition)
@@ -383,14 +384,17 @@ export class ReplicaHost {
       if (input._tag !== "Channel") this.#events.afterStep(nowMs)
       if (input._tag === "Entries" && this.#caughtUp) this.#times?.applied(input.entries, nowMs)
     } catch (cause) {
-      this.#failed = true
-      this.#parts.watch.close()
-      this.#onEvent({ event: "failed", partition: this.#place.partition, error: String(cause) })
-      this.#parts.effects.close()
-      this.#log?.stopReading()
-      return
+      return this.#fail(String(cause))
     }
     this.#reportCaughtUp()
+  }
+
+  #fail(error: string): void {
+    this.#failed = true
+    this.#parts.watch.close()
+    this.#onEvent({ event: "failed", partition: this.#place.partition, error })
+    this.#parts.effects.close()
+    this.#log?.stopReading()
   }
 
   /**
@@ -619,7 +623,7 @@ export class ReplicaHost {
   }
 }
 
-const DISK_LOST = "the replica's disk is new or damaged, and may be missing acknowledged writes"
+const DISK_LOST = "the replica's disk is new, outdated or damaged, and may be missing acknowledged writes"
 
 /**
  * Returns `part`, a component such as the journal that the protocol wants to use. Throws if the replica did

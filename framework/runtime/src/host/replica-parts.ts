@@ -169,6 +169,7 @@ export class ReplicaComponents {
       this.journal = openJournal(
         { ...place, dataDir },
         {
+          beforeWrite: () => setup.disk?.claim(),
           onJournaled: (write) => onInput({ _tag: "Journaled", write }),
           onFailed: (error) => onEvent({ event: "journal-failed", partition, error }),
           onBlocked: (error) =>

@@ -107,7 +107,7 @@ type GroupEvent =
       readonly bytes: number
     }
   /**
-   * The replica's disk is new or damaged, so the replica is not ready until it has recovered its data from
+   * The replica's disk is new, outdated or damaged, so the replica is not ready until it has recovered its data from
    * its peers. `detail` explains how an operator can let it proceed without the peers that are unreachable.
    */
   | { readonly event: "disk-lost"; readonly partition: number; readonly detail: string }

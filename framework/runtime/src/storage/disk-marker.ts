@@ -1,7 +1,9 @@
 import { existsSync, mkdirSync, readdirSync, renameSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { type Connection, recordFirstReplicaStart } from "@lockstep/nats"
+import { setTimeout as sleep } from "node:timers/promises"
+import { type Connection, recordReplicaStart } from "@lockstep/nats"
 import type { ReplicaOptions } from "@lockstep/replication"
+import { DiskGeneration } from "./disk-generation.ts"
 import { hasJournal } from "./journal.ts"
 import { fsyncPath } from "./synced.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
@@ -16,6 +18,10 @@ type State = "empty" | "intact" | `lost-${string}`
 
 /** Follows the id if the replica has run before, and has found none of its files. */
 const ABSENT = "-absent"
+/** Follows the id if the replica has acknowledged writes from another data directory since it used this one. */
+const OUTDATED = "-outdated"
+/** A replica starts without the log after this time, and compares its disk's generation when the log answers. */
+const LOG_WAIT_MS = 1000
 
 interface Disk extends ReplicaLocation {
   readonly logId: string
@@ -48,10 +54,13 @@ export class DiskLossMarker {
   #state: string | undefined
   #isFirstStart = false
   #hasJournal = false
+  readonly #generation: DiskGeneration
+  #lateFailure: Promise<string | undefined> = Promise.resolve(undefined)
 
-  private constructor(disk: Disk) {
+  private constructor(connection: Connection, disk: Disk) {
     const { dataDir } = disk
     this.#disk = disk
+    this.#generation = new DiskGeneration(connection, disk)
     this.#prefix = prefixOf(disk)
     const files = dataDir !== undefined && existsSync(dataDir) ? readdirSync(dataDir) : []
     // If there are several markers, as after copying over an existing directory, `lost` sorts last and wins.
@@ -65,21 +74,51 @@ export class DiskLossMarker {
    * LogUnavailable if that request fails.
    */
   static async open(connection: Connection, disk: Disk): Promise<DiskLossMarker> {
-    const marker = new DiskLossMarker(disk)
+    const marker = new DiskLossMarker(connection, disk)
     if (marker.#state === undefined && disk.dataDir !== undefined && hasJournal(disk.dataDir, disk))
       marker.#set("intact") // written by a version of Lockstep without markers
     if (marker.#state === undefined) {
-      const start = await recordFirstReplicaStart(connection, disk, disk.replica)
+      const { start, markers } = await recordReplicaStart(connection, disk)
       const isAbsent = start === "later" && disk.dataDir !== undefined
       marker.#isFirstStart = start === "first" && !disk.mustCopy
+      marker.#generation.set(markers || 1, { isPending: isAbsent })
       marker.#set(marker.#isFirstStart ? "empty" : `lost-${disk.lossId}${isAbsent ? ABSENT : ""}`)
     } else {
-      // Record the start in case an earlier version of Lockstep did not. If the log is unavailable, the next start
-      // retries.
-      recordFirstReplicaStart(connection, disk, disk.replica).catch(() => undefined)
       if (marker.isLost) marker.markLost() // adds an id to a hand-written `lost` marker
+      await marker.#compareGeneration()
     }
     return marker
+  }
+
+  async #compareGeneration(): Promise<void> {
+    const search = this.#generation.findLater()
+    const later = await Promise.race([search, sleep(LOG_WAIT_MS, undefined, { ref: false })])
+    if (later === undefined) {
+      const failure = `${OUTDATED_DISK}. Restart the replica, so that it recovers them`
+      this.#lateFailure = search.then((found) => (found === undefined ? undefined : failure))
+      return
+    }
+    if (!this.#is(ABSENT)) this.#set(`lost-${this.#lossId ?? this.#disk.lossId}${OUTDATED}`)
+    this.#generation.set(later, { isPending: true })
+  }
+
+  /** Resolves with an error message if the log was unavailable at the start, and later shows this disk to be outdated. */
+  get lateFailure(): Promise<string | undefined> {
+    return this.#lateFailure
+  }
+
+  /**
+   * Resolves once the log records this disk as the replica's latest. The journal waits for that before each write.
+   * Writes during a recovery do not wait, because they are copies of what a peer holds.
+   */
+  async claim(): Promise<void> {
+    if (this.isLost || !this.#generation.isPending) return
+    const unavailable = sleep(LOG_WAIT_MS, "the log must record this disk first, and is unavailable", {
+      ref: false,
+    })
+    const failure = await Promise.race([this.#lateFailure, unavailable])
+    if (failure !== undefined) throw new Error(failure)
+    await this.#generation.claim()
   }
 
   get isLost(): boolean {
@@ -91,11 +130,13 @@ export class DiskLossMarker {
   }
 
   get #lossId(): string | undefined {
-    return this.isLost ? this.#state?.slice("lost-".length).replace(ABSENT, "") : undefined
+    return this.isLost
+      ? this.#state?.slice("lost-".length).replace(ABSENT, "").replace(OUTDATED, "")
+      : undefined
   }
 
-  get #isAbsent(): boolean {
-    return this.#state?.endsWith(ABSENT) === true
+  #is(ending: string): boolean {
+    return this.#state?.endsWith(ending) === true
   }
 
   /** Recovery instructions for operators, shown while the disk is marked as lost. */
@@ -109,7 +150,9 @@ export class DiskLossMarker {
       this.#disk.dataDir === undefined
         ? 'the dataDir option set. The replica then logs an id for this data loss. Restart the replica a second time with acceptDataLoss: ["<that id>"]'
         : `acceptDataLoss: ["${id}"] (LOCKSTEP_ACCEPT_DATA_LOSS=${id})`
-    const check = this.#isAbsent ? "Check that the volume of each replica is mounted. " : ""
+    if (this.#is(OUTDATED))
+      return `${OUTDATED_DISK}. It recovers them once all other replicas are ready. If those wait for the same reason, start them on the data directories that they used last, and change back one replica at a time. If those directories are gone, restart each waiting replica with its own id, this one with ${override}. ${cost}`
+    const check = this.#is(ABSENT) ? "Check that the volume of each replica is mounted. " : ""
     return `${check}Start the other replicas, so that this replica can copy their data. If the other replicas or their disks are permanently gone, restart this replica with ${override}. ${cost}`
   }
 
@@ -120,15 +163,16 @@ export class DiskLossMarker {
   begin(found: {
     readonly journalFirst: number | undefined
     readonly hasCheckpoint: boolean
-  }): Pick<ReplicaOptions, "disk" | "acceptsDataLoss" | "needsIntactPeer"> {
+  }): Pick<ReplicaOptions, "disk" | "acceptsDataLoss" | "needsIntactPeers"> {
     const { journalFirst, hasCheckpoint } = found
     this.#hasJournal = journalFirst !== undefined
     if (journalFirst === undefined ? this.#state === "intact" : journalFirst > 1 && !hasCheckpoint)
       this.markLost()
     const { acceptsDataLoss } = this
-    if (this.isLost)
-      return { disk: "lost", acceptsDataLoss, needsIntactPeer: this.#isAbsent && !acceptsDataLoss }
-    return { disk: this.#isFirstStart ? "first-start" : "intact" }
+    if (!this.isLost) return { disk: this.#isFirstStart ? "first-start" : "intact" }
+    if (acceptsDataLoss) return { disk: "lost", acceptsDataLoss }
+    if (this.#is(OUTDATED)) return { disk: "lost", acceptsDataLoss, needsIntactPeers: "all" }
+    return { disk: "lost", acceptsDataLoss, ...(this.#is(ABSENT) && { needsIntactPeers: "one" }) }
   }
 
   /**
@@ -146,7 +190,10 @@ export class DiskLossMarker {
   }
 
   markRecovered(): void {
+    const wasOutdated = this.#is(OUTDATED)
     this.#set(this.#hasJournal ? "intact" : "empty")
+    // The other directory must not take more writes unnoticed. After a failure, the next write repeats the claim.
+    if (wasOutdated) this.claim().catch(() => undefined)
   }
 
   #set(state: State): void {
@@ -161,6 +208,9 @@ export class DiskLossMarker {
     this.#state = state
   }
 }
+
+const OUTDATED_DISK =
+  "Since it last used this data directory, the replica has acknowledged writes from another one, as when its volume was not mounted"
 
 /** Whether the replica has started on this log with this data directory before. */
 export function hasDiskMarker(dataDir: string, of: ReplicaLocation & { readonly logId: string }): boolean {

@@ -31,6 +31,8 @@ export interface JournalWrite {
 
 /** Callbacks for a journal's progress and failures. */
 export interface JournalListener {
+  /** Awaited before each write. A rejection counts as a failed write. */
+  beforeWrite?(): Promise<void> | undefined
   /**
    * Called when all writes up to and including `write` are durable. Never called synchronously from
    * `Journal.write()`.
@@ -389,6 +391,7 @@ export class Journal {
    * the sync.
    */
   async #writeRecords(from: number, records: ReadonlyArray<Uint8Array>): Promise<void> {
+    await this.#listener.beforeWrite?.()
     if (from !== this.#end) await this.#truncateFrom(from)
     if (records.length === 0) return
     const last = this.#segments.at(-1)

@@ -47,7 +47,7 @@ async function replica() {
   })
   let starts = 0
   const start = async (
-    options: { acceptedLosses?: Array<string>; dataDir?: undefined; writesAt?: number } = {},
+    options: { acceptedLosses?: Array<string>; dataDir?: string | undefined; writesAt?: number } = {},
   ) => {
     const marker = await DiskLossMarker.open(connection, {
       ...place,
@@ -71,7 +71,7 @@ async function replica() {
   }
   const file = (ending: string): string =>
     join(dataDir, String(readdirSync(dataDir).find((name) => name.endsWith(ending))))
-  return { place, start, wipe, file }
+  return { place, start, wipe, file, temporary: join(dataDir, "temporary") }
 }
 
 it("distinguishes a first start, a restart and a lost disk, which stays lost until it has recovered", async () => {
@@ -82,6 +82,36 @@ it("distinguishes a first start, a restart and a lost disk, which stays lost unt
   const { disk, marker } = await start()
   marker.markRecovered()
   expect([disk, (await start()).disk]).toEqual(["lost", "intact"])
+})
+
+it("finds a disk outdated only once another folder has claimed the replica", async () => {
+  const { start, temporary } = await replica()
+  await start()
+  const { marker } = await start({ dataDir: temporary })
+  await marker.claim() // does nothing during the recovery
+  marker.markRecovered()
+  expect((await start()).disk).toBe("intact")
+  await (await start({ dataDir: temporary })).marker.claim()
+  expect((await start({ dataDir: temporary })).disk).toBe("intact")
+  await start()
+  const returned = await start()
+  expect(returned).toMatchObject({ disk: "lost", needsIntactPeers: "all" })
+  expect((await start({ dataDir: temporary })).disk).toBe("intact")
+  returned.marker.markRecovered()
+  await returned.marker.claim()
+  expect([(await start()).disk, (await start({ dataDir: temporary })).disk]).toEqual(["intact", "lost"])
+})
+
+it("starts on an outdated disk while the log is silent, and fails once it answers", async () => {
+  const { start, temporary } = await replica()
+  await start()
+  const { marker } = await start({ dataDir: temporary })
+  marker.markRecovered()
+  await marker.claim()
+  process.kill(server.pid, "SIGSTOP")
+  const returned = await start().finally(() => process.kill(server.pid, "SIGCONT"))
+  expect(returned.disk).toBe("intact")
+  expect(await returned.marker.lateFailure).toContain("has acknowledged writes from another one")
 })
 
 it("counts every restart without a folder as a loss", async () => {

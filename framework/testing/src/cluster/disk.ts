@@ -58,8 +58,8 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
    */
   state: DiskState = "first-start"
   #backupState: DiskState = "lost"
-  /** Whether an empty folder has taken the place of the disk. */
-  isUnmounted = false
+  /** Set once an empty folder has taken the place of the disk, and once the disk has returned after that. */
+  needsIntactPeers: "one" | "all" | undefined
   isFull = false
   /** Extra latency of each sync. */
   slowMs = 0
@@ -285,14 +285,15 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   unmount(): void {
     this.backUp()
     this.wipe()
-    this.isUnmounted = true
+    this.needsIntactPeers = "one"
   }
 
   /** Restores the backup. The replica must be down. */
   rollBack(): void {
-    this.isUnmounted = false
+    const isOutdated = this.needsIntactPeers === "one" && this.state === "intact"
+    this.needsIntactPeers = isOutdated ? "all" : undefined
     this.#checkpoints = this.#backup.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
-    this.state = this.#backupState
+    this.state = isOutdated ? "lost" : this.#backupState
     Object.assign(this, this.#backupStuck)
     this.journal.rollBack()
   }

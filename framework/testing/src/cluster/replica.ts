@@ -149,7 +149,7 @@ export class SimulatedReplica {
       callers: "unrestricted",
       shelf: disk,
       disk: state,
-      needsIntactPeer: disk.isUnmounted && state === "lost",
+      ...(state === "lost" && disk.needsIntactPeers && { needsIntactPeers: disk.needsIntactPeers }),
       ...hooks.onStart(from?.restore?.header),
       staged: mode.storage === "copies" ? disk.held : disk.stage.digests(),
       ...from,

@@ -67,9 +67,9 @@ export class ReplicaRecovery {
       this.#waitReason = `this replica's disk may have lost acknowledged writes. The replica is waiting to recover the data from ${awaited.join(", ")}`
       return
     }
-    if (state.options.needsIntactPeer === true && !this.#hasIntactPeers) {
+    if (state.options.needsIntactPeers !== undefined && !this.#hasIntactPeers) {
       this.#waitReason =
-        "this replica's data directory is empty, and for some of its actors no other owner has its data either"
+        "this replica's data directory lacks acknowledged writes, and the other owners of some of its actors may lack them too"
       return
     }
     this.#isSyncing = true
@@ -105,15 +105,15 @@ export class ReplicaRecovery {
     return [...needed].filter((peer) => peer !== replica && !this.#compared.has(peer))
   }
 
-  /** Whether each of this replica's ranges has a present or former owner that was ready when it was compared. */
+  /** Whether each of this replica's ranges has enough present or former owners that were ready when compared. */
   get #hasIntactPeers(): boolean {
     const [state, ready] = [this.#state, this.#ready]
-    const { placement } = state
-    return ALL_RANGES.filter((range) => state.owns(range)).every((range) =>
-      [...placement.ring.route(range).owners, ...placement.formerOwners(range)].some((owner) =>
-        ready.has(owner),
-      ),
-    )
+    const { placement, replica, options } = state
+    return ALL_RANGES.filter((range) => state.owns(range)).every((range) => {
+      const others = placement.ring.route(range).owners.filter((owner) => owner !== replica)
+      if (options.needsIntactPeers === "all" && !others.every((owner) => ready.has(owner))) return false
+      return [...others, ...placement.formerOwners(range)].some((owner) => ready.has(owner))
+    })
   }
 
   #checkFilled(): void {

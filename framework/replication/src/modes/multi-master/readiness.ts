@@ -38,7 +38,7 @@ export class ReplicaReadinessTracker {
     this.#peers = peers
     this.#store = store
     this.#isRecovered = disk === "intact" || (disk === "first-start" && roster.epoch === 1)
-    this.#needsIntactPeer = options.needsIntactPeer === true
+    this.#needsIntactPeer = options.needsIntactPeers !== undefined
     this.#hasCaughtUp = peers.members.length === 0
     this.updateRoster(roster)
   }
@@ -47,7 +47,7 @@ export class ReplicaReadinessTracker {
     return this.#role
   }
 
-  /** While this is true, the replica confirms no peer's process, so that no peer recovers from its empty folder. */
+  /** While this is true, the replica confirms no peer's process, so that no peer recovers from its disk. */
   get needsIntactPeer(): boolean {
     return this.#needsIntactPeer
   }
@@ -92,7 +92,7 @@ export class ReplicaReadinessTracker {
 
   update(nowMs: number): void {
     const waitedMs = nowMs - (this.#startedAtMs ??= nowMs)
-    this.#needsIntactPeer &&= this.#peers.voters.every((voter) => this.#peers.baselineOf(voter) === undefined)
+    this.#needsIntactPeer &&= !this.#hasIntactPeers()
     if (!this.#isRecovered && this.#role === "voter") {
       if (this.#needsIntactPeer) return
       const skipsSilent = this.#options.acceptsDataLoss === true && waitedMs >= PEER_TIMEOUT_MS
@@ -101,6 +101,12 @@ export class ReplicaReadinessTracker {
       )
       this.#hasCaughtUp ||= this.#isRecovered
     } else this.#hasCaughtUp ||= this.#isCaughtUp(nowMs, waitedMs)
+  }
+
+  #hasIntactPeers(): boolean {
+    const { voters } = this.#peers
+    const intact = voters.filter((voter) => this.#peers.baselineOf(voter) !== undefined).length
+    return intact > 0 && (this.#options.needsIntactPeers !== "all" || intact === voters.length)
   }
 
   #isCaughtUp(nowMs: number, waitedMs: number): boolean {

@@ -1,0 +1,70 @@
+import { existsSync, mkdirSync, readFileSync } from "node:fs"
+import { dirname, join } from "node:path"
+import { type Connection, type LogRef, LogUnavailable, recordReplicaStart } from "@lockstep/nats"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import { fileStemOf } from "./file-names.ts"
+import { replaceFileAtomically } from "./synced.ts"
+
+const PENDING = " pending"
+
+/**
+ * Orders the data directories that one replica has used (see design decision 19). Each directory adds a start
+ * marker to the log before it acknowledges its first write, and its generation is the resulting number of markers.
+ * A directory is outdated once the log holds more markers than that.
+ */
+export class DiskGeneration {
+  readonly #connection: Connection
+  readonly #of: ReplicaLocation & LogRef
+  readonly #file: string | undefined
+  #number = 1
+  /** True until this directory has added its own start marker. */
+  #isPending = false
+  #claiming: Promise<void> | undefined
+
+  constructor(
+    connection: Connection,
+    of: ReplicaLocation & { readonly logId: string; readonly dataDir: string | undefined },
+  ) {
+    this.#connection = connection
+    this.#of = of
+    this.#file = of.dataDir && join(of.dataDir, `${fileStemOf(of)}.generation.${of.logId}`)
+    if (this.#file === undefined || !existsSync(this.#file)) return
+    const text = readFileSync(this.#file, "utf8")
+    this.#number = Number.parseInt(text) || 1
+    this.#isPending = text.includes(PENDING)
+  }
+
+  get isPending(): boolean {
+    return this.#isPending
+  }
+
+  /**
+   * Resolves with the generation of a later directory, or with undefined if there is none. Waits for as long as the
+   * log is unavailable. Also records the replica's start, in case an earlier version of Lockstep did not.
+   */
+  async findLater(): Promise<number | undefined> {
+    while (!this.#connection.nats.isClosed())
+      try {
+        const { markers } = await recordReplicaStart(this.#connection, this.#of)
+        return markers > this.#number ? markers : undefined
+      } catch (cause) {
+        if (!(cause instanceof LogUnavailable) || cause.isRefused) break
+      }
+    return undefined
+  }
+
+  /** Adds this directory's start marker, which makes all other directories outdated. */
+  claim(): Promise<void> {
+    return (this.#claiming ??= recordReplicaStart(this.#connection, this.#of, { isNewDisk: true })
+      .then(({ markers }) => this.set(markers, { isPending: false }))
+      .finally(() => (this.#claiming = undefined)))
+  }
+
+  set(number: number, { isPending }: { readonly isPending: boolean }): void {
+    if (this.#file === undefined || (number === this.#number && isPending === this.#isPending)) return
+    mkdirSync(dirname(this.#file), { recursive: true })
+    replaceFileAtomically(this.#file, `${number}${isPending ? PENDING : ""}\n`)
+    this.#number = number
+    this.#isPending = isPending
+  }
+}
