@@ -108,7 +108,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "counts.get(text) === quorum",
     replace: "counts.get(text) === 1",
     mode: "splits",
-    seed: 3,
+    seed: 9,
     seedsMax: 500,
   },
   {

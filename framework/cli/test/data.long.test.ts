@@ -173,6 +173,9 @@ describe("the data of a signed project with two partitions", () => {
     expect((await bank.project.run("edit", "Latest", "ada", "balance=1")).stderr).toContain(
       "no compare-and-set",
     )
+    expect((await bank.project.run("edit", "Backed", "ada", "balance=1", "balance=2")).stderr).toContain(
+      '"balance" is given twice',
+    )
     const logs = Object.values(bank.supervisor.output).join("")
     expect(logs).toMatch(/"actor-edited".*"key":"ada","fields":\["balance"\]/)
     expect(logs).toMatch(/"actors-imported".*"type":"bank\/Voting","created":1,/)

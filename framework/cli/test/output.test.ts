@@ -1,8 +1,10 @@
 import { spawnSync } from "node:child_process"
+import { readdirSync } from "node:fs"
 import { join } from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import { afterAll, expect, it } from "vitest"
 import { PACKAGE } from "../../../test/package.ts"
+import { writeWholeFile } from "../src/backup/archive.ts"
 import { manifestOf } from "../src/init/templates.ts"
 import { Project } from "./program.ts"
 
@@ -29,6 +31,15 @@ it.each([
   })
   expect(stderr).toMatch(/^(.*rows.*\n)*lockstep: the output is incomplete: EFBIG.*\nNext: .*\n$/)
   expect(status).toBe(1)
+})
+
+it("leaves no part of a file that the disk does not take", async () => {
+  const cut = writeWholeFile(project.path("cut.txt"), async (handle) => {
+    await handle.writeFile("a part")
+    throw Object.assign(new Error("ENOSPC: no space left on device"), { syscall: "write" })
+  })
+  await expect(cut).rejects.toThrow(/cut.txt was not written: ENOSPC/)
+  expect(readdirSync(project.folder).filter((name) => name.startsWith("cut"))).toEqual([])
 })
 
 it("ends a listing quietly when its reader leaves", async () => {

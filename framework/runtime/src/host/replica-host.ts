@@ -136,7 +136,6 @@ export class ReplicaHost {
     const { applied: seq, actors } = protocol.status
     if (isRestored && seq > 0) onEvent({ event: "restored", partition, seq, actors })
     this.#reportLoss()
-    void this.#disk?.lateFailure.then((error) => error && this.#closing === undefined && this.#fail(error))
     this.#oldCallers = started.oldCallers
     if (mode.restore?.inherit !== undefined) this.divider = this.#createDivider(started)
     const identity = logIdentityOf(group, partition)
@@ -172,6 +171,7 @@ export class ReplicaHost {
     observer: ExecutionTracer,
     verifier: MessageVerifier | undefined,
   ): ReadonlyArray<() => void> {
+    void this.#disk?.lateFailure.then((error) => error && this.#closing === undefined && this.#fail(error))
     const [connection, place] = [this.#connection, this.#place]
     const timer = setInterval(() => {
       this.#step({ _tag: "Tick" })

@@ -18,7 +18,7 @@ type State = "empty" | "intact" | `lost-${string}`
 
 /** Follows the id if the replica has run before, and has found none of its files. */
 const ABSENT = "-absent"
-/** Follows the id if the replica has acknowledged writes from another data directory since it used this one. */
+/** Follows the id if the replica has served from another data directory since it used this one. */
 const OUTDATED = "-outdated"
 /** A replica starts without the log after this time, and compares its disk's generation when the log answers. */
 const LOG_WAIT_MS = 1000
@@ -210,7 +210,7 @@ export class DiskLossMarker {
 }
 
 const OUTDATED_DISK =
-  "Since it last used this data directory, the replica has acknowledged writes from another one, as when its volume was not mounted"
+  "Since it last used this data directory, the replica may have acknowledged writes from another one, as when its volume was not mounted"
 
 /** Whether the replica has started on this log with this data directory before. */
 export function hasDiskMarker(dataDir: string, of: ReplicaLocation & { readonly logId: string }): boolean {

@@ -111,7 +111,7 @@ it("starts on an outdated disk while the log is silent, and fails once it answer
   process.kill(server.pid, "SIGSTOP")
   const returned = await start().finally(() => process.kill(server.pid, "SIGCONT"))
   expect(returned.disk).toBe("intact")
-  expect(await returned.marker.lateFailure).toContain("has acknowledged writes from another one")
+  expect(await returned.marker.lateFailure).toContain("may have acknowledged writes from another one")
 })
 
 it("counts every restart without a folder as a loss", async () => {
