@@ -39,8 +39,8 @@ export class Project implements Disposable {
   }
 
   /**
-   * Spawns `lockstep …`, and signals it once it has printed these texts in order, or sent them to a server. The process
-   * prints the signal's name first.
+   * Spawns `lockstep …`, and watches for these texts in order, in what it prints or sends to a server. Just before the
+   * last one, the process prints the signal's name and receives the signal.
    */
   startSignalled(
     trigger: readonly [...texts: Array<string>, NodeJS.Signals],
@@ -50,12 +50,11 @@ export class Project implements Disposable {
 const [{ write }, texts] = [Socket.prototype, ${JSON.stringify(trigger)}]
 const signal = texts.pop()
 Socket.prototype.write = function (data, ...rest) {
-  const result = write.call(this, data, ...rest)
   if (texts.length > 0 && Buffer.from(data).includes(texts[0]) && texts.shift() && texts.length === 0) {
     write.call(process.stderr, signal + "\\n")
     process.kill(process.pid, signal)
   }
-  return result
+  return write.call(this, data, ...rest)
 }`
     return this.#spawn([
       "--import",

@@ -76,7 +76,7 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
     whileRunning: [[/a split or a move .* is running.*wait for its end/s, "restoreSender"]],
   },
   "a split that has divided the group": {
-    begin: () => stopAt(["Starting the new partitions"], "apply", doubled),
+    begin: () => stopAt(["Holding", "STREAM.UPDATE.LOG_bank_0"], "apply", doubled), // the new count in the metadata
     finish: "apply",
     refusals: [[/run lockstep apply/, ...INSPECTIONS, ...SNAPSHOTS, "compact", "upgrade"]],
     whileRunning: [[/a split or a move .* is running.*wait for its end/s, "restoreReceiver"]],
