@@ -137,10 +137,9 @@ it.concurrent.each([
     for (const name of group.names) await group.start(name)
     await using client = await group.connect({ limits: { deadlineMs: 8000 } })
     await expect(client.actor<{ add(): number }>(type, "t").add()).rejects.toHaveProperty("_tag")
-    expect(group.hosts.filter((one) => one.caughtUp)).toEqual([])
-    expect(group.hosts.map(({ status }) => status[0]?.waits)).toContainEqual(
-      expect.stringContaining("mounted"),
-    )
+    const status = await survey({ servers: group.server.url, group: "main" })
+    expect(assessHealth(status, []).health).toBe("down")
+    expect(group.hosts.map((one) => one.status[0]?.waits)).toContainEqual(expect.stringContaining("mounted"))
     await group.stopAll()
     for (const name of group.names) await group.start(name, { dataDir: group.dataDir(`${name}-temporary`) })
     await caughtUp(group.hosts)

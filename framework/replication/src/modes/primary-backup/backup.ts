@@ -109,6 +109,12 @@ export class Backup {
     return this.#lastShipTerm > 0 && this.#lastShipTerm === this.#state.terms.current.term
   }
 
+  /** Whether this backup has found a sign of a primary within the last lease. Otherwise it has nobody to copy from. */
+  get expectsRecords(): boolean {
+    const { nowMs, rules } = this.#state
+    return nowMs - Math.max(this.#lastShipAtMs, this.#leaseAtMs) < rules.leaseMs
+  }
+
   /** The latest time by which this backup has committed every write that was acknowledged before it. */
   get freshAtMs(): number {
     return this.#fresh.atMs

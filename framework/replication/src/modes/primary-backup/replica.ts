@@ -127,11 +127,12 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     const backup = isCurrent && halted === undefined && this.#role instanceof Backup ? this.#role : undefined
     const lostWrites = backup && this.#describeLostWrites(backup)
     const role = rosterRoleOf(this.#state)
+    const isCopying = !this.#hasCopiedRecords && role === "voter" && backup?.expectsRecords === true
     return {
       applied,
       chain,
       from: Math.max(1, applied),
-      caughtUp: isCurrent && lostWrites === undefined && (this.#hasCopiedRecords || role !== "voter"),
+      caughtUp: isCurrent && lostWrites === undefined && !isCopying,
       halted,
       actors,
       resident: actors,
