@@ -175,6 +175,8 @@ export async function checkSplitRoom(
   if (obstacle !== undefined) throw new SplitRefused(group, { reason: "unfit", ...obstacle })
 }
 
+type Obstacle = Pick<SplitRefused, "reason" | "problem" | "remedy">
+
 function checkCount({ group }: GroupDescriptor, from: number, to: number): void {
   if (Number.isSafeInteger(to) && to >= from && to <= PARTITIONS_MAX && to % from === 0) return
   const examples = [2, 3, 4].map((factor) => factor * from).filter((count) => count <= PARTITIONS_MAX)
@@ -191,9 +193,13 @@ function* obstaclesOf(
   { group, rosters }: GroupDescriptor,
   reports: Reports,
   { splitting, names }: { readonly splitting: GroupName; readonly names: ReadonlyArray<string> | undefined },
-): Generator<Pick<SplitRefused, "reason" | "problem" | "remedy">> {
-  const blocker = blockerIn({ group, rosters, replicas: [...reports.values()] }, "split", names)
-  if (blocker !== undefined) yield { reason: "unfit", problem: blocker.found, remedy: blocker.remedy }
+): Generator<Obstacle> {
+  const blockersIn = (replicas: ReadonlyArray<ReplicaReport>): ReadonlyArray<Obstacle> => {
+    const blocker = blockerIn({ group, rosters, replicas }, "split", names)
+    return blocker === undefined ? [] : [{ reason: "unfit", problem: blocker.found, remedy: blocker.remedy }]
+  }
+  // An upgrade that shows in the rosters comes first, because it explains why a voter is silent.
+  yield* blockersIn([])
   const of = group === splitting ? "" : ` of the linked group ${group}`
   for (const report of group === splitting ? reports.values() : [])
     if (report.splitObstacle !== undefined)
@@ -223,6 +229,7 @@ function* obstaclesOf(
         remedy: "see lockstep status, and let all replicas run the same code",
       }
   }
+  yield* blockersIn([...reports.values()])
 }
 
 /** Actors, timers and runs are divided among the children, but each child loads a copy of all kept events. */
