@@ -12,5 +12,6 @@ it.each(faults)("identifies %s when its %s becomes wrong", async (name, fault) =
   const load = new Load(client)
   await load.progress(450)
   await load.stopAndCheck()
-  expect([...client.counts.dissents.keys()]).toEqual([name])
+  // A wrong state shows only in the last queries, whose wrong replies may arrive after the quorum.
+  await expect.poll(() => [...client.counts.dissents.keys()], { timeout: 30_000 }).toEqual([name])
 })
