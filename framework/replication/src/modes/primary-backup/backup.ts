@@ -121,21 +121,19 @@ export class Backup {
   }
 
   /**
-   * Whether the log lists an earlier process of this replica as in sync, and the disk is not the one that it had.
-   * The folder may be empty or outdated, as when a volume is not mounted. A lag of seconds does not count.
+   * Whether the log lists an earlier process of this replica as in sync, and the disk lacks committed records.
+   * The folder may be empty or outdated, as when a volume is not mounted. A backup that lagged looks the same.
    */
   get hasLostWrites(): boolean {
     const { terms, store, identity, options, rules } = this.#state
-    const { primary, inSync, committed, start } = terms.current
+    const { committed, start } = terms.current
     if (options.shelf === undefined || !this.#isListed || terms.isInSync(identity)) return false
     const { first, last } = store.history
     // A checkpoint alone proves nothing: an empty folder gets one from a peer, a backup or a split.
     if (first > last && last < committed) return true
     if (rules.replication !== "asynchronous") return false
-    const wasAlone =
-      terms.roster.voters.some((voter) => voter !== identity.replica) &&
-      [primary, ...inSync].every((other) => other?.replica === identity.replica)
-    return last < start || (last < (wasAlone ? committed : terms.settled) && this.#allowsUncleanElection)
+    const hasPeers = terms.roster.voters.some((voter) => voter !== identity.replica)
+    return last < start || (last < committed && hasPeers && this.#allowsUncleanElection)
   }
 
   /** Returns undefined if this replica may stand for election by itself. */

@@ -53,7 +53,7 @@ const IDLE_MS = 100
 const NEEDS_MESSAGING =
   "the group has used messages, timers or events, but no class of this build has `messaging: true`. No data was changed. Start this replica with a build that has such a class"
 const LOST_WRITES =
-  "its disk lacks writes that the group has acknowledged, and no primary supplies them. Check that its volume is mounted, and start all replicas on the disks that they had. If those are gone"
+  "writes that the group has acknowledged, and no primary supplies them. Check that each volume is mounted, and start all replicas on the disks that they had. If those are gone"
 
 /**
  * The replica-side protocol of the primary-backup mode for one partition. The replica acts as either the
@@ -161,11 +161,16 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     }
   }
 
-  #describeLostWrites({ hasLostWrites, isFollowingPrimary }: Backup): string | undefined {
-    if (isFollowingPrimary || !(hasLostWrites || this.#terms.lacksEligibleCandidate)) return undefined
-    return this.#state.rules.replication === "asynchronous"
-      ? `${LOST_WRITES}, run lockstep apply --accept-loss, which elects the most advanced replica`
-      : `${LOST_WRITES}, restore a backup`
+  #describeLostWrites({ hasLostWrites, isFollowingPrimary, expectsRecords }: Backup): string | undefined {
+    if (isFollowingPrimary || expectsRecords) return undefined
+    if (!hasLostWrites && !this.#terms.lacksEligibleCandidate) return undefined
+    const inSync = this.#terms.current.inSync.map(({ replica }) => replica).join(", ")
+    const subject = hasLostWrites ? "its disk lacks" : `the disks of the in-sync replicas (${inSync}) lack`
+    const remedy =
+      this.#state.rules.replication === "asynchronous"
+        ? "run lockstep apply --accept-loss, which elects the most advanced replica"
+        : "rebuild the group from the replicas, or restore a backup if none has the data (docs/operating/membership.md#the-last-in-sync-replica)"
+    return `${subject} ${LOST_WRITES}, ${remedy}`
   }
 
   /** The current phase, or the last one before the replica ended. */

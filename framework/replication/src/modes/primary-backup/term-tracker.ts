@@ -29,8 +29,6 @@ import {
 
 /** Minimum number of voters in a roster: the primary alone. */
 export const VOTERS_MIN = 1
-/** An in-sync backup normally holds a committed record long before this much of the log's time has passed. */
-const SETTLED_AFTER_NS = 10_000_000_000n
 
 /** The state of one primary's term, according to the log entries read so far. */
 export interface TermState {
@@ -115,9 +113,6 @@ export class TermTracker {
   #leaseNs: bigint
   /** The previous primary, if its term ended by failover and not by hand-over. */
   #failedPrimary: Incarnation | undefined
-  #settled = 0
-  /** The committed position of a recent renewal, which becomes `#settled` when it is old enough. */
-  #settling = { position: 0, sinceNs: 0n }
 
   constructor(rules: PrimaryBackupRules, roster: Roster) {
     this.#rules = rules
@@ -144,11 +139,6 @@ export class TermTracker {
 
   get roster(): Roster {
     return this.#roster
-  }
-
-  /** A position that was committed in this term at least ten seconds before its latest renewal, or 0. */
-  get settled(): number {
-    return this.#settled
   }
 
   /** Whether all in-sync replicas stand for election, and none of them holds all committed records. */
@@ -229,10 +219,6 @@ export class TermTracker {
       horizon: Math.max(current.horizon, renewal.horizon),
       leaseEndNs: timeNs + this.#leaseNs,
       logBelow: Math.max(current.logBelow, renewal.logBelow),
-    }
-    if (timeNs - this.#settling.sinceNs >= SETTLED_AFTER_NS) {
-      this.#settled = this.#settling.position
-      this.#settling = { position: renewal.committed, sinceNs: timeNs }
     }
     const successor = inSync.find(({ replica }) => replica === renewal.successor)
     if (successor === undefined || isSameIncarnation(successor, primary)) return "renewed"
@@ -431,8 +417,6 @@ export class TermTracker {
     this.#candidacies.clear()
     this.#leaseNs = BigInt(this.#rules.leaseMs) * 1_000_000n
     this.#failedPrimary = undefined
-    this.#settled = 0
-    this.#settling = { position: 0, sinceNs: 0n }
     this.#current = {
       term: current.term + 1,
       primary,

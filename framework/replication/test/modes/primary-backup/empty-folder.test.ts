@@ -74,14 +74,12 @@ it("does not let an empty replica replace its own candidacy with history", () =>
   expect(read(group)).toEqual(FIVE)
 })
 
-it("does not elect a disk that is long outdated, although no term has begun since it was used", () => {
+it("does not elect a disk that lacks one committed write, although no term has begun since it was used", () => {
   const group = startGroup("asynchronous")
   const remount = unmount(group, r2)
   group.advance(2000)
-  for (let i = 0; i < 5; i++) {
-    group.call("add", "a", 1)
-    group.advance(5000)
-  }
+  group.call("add", "a", 5)
+  group.advance(1000)
   for (const name of group.names) group.stop(name)
   remount()
   const [, remountLatest] = [r0, r1].map((name) => unmount(group, name))
@@ -89,6 +87,21 @@ it("does not elect a disk that is long outdated, although no term has begun sinc
   expect(group.replica(r2).status).toMatchObject({ caughtUp: false, term: { term: 1 } })
   remountLatest?.()
   expect(read(group)).toMatchObject({ outcome: { value: 10 } })
+})
+
+it("blames only the in-sync disk, and offers a rebuild, if a synchronous group cannot elect it", () => {
+  const group = new Cluster(primaryBackup({ replication: "synchronous" }), { checkpointEveryBatches: 1000 })
+  group.advance(1000)
+  group.call("add", "a", 5)
+  for (const name of [r1, r2]) {
+    group.stop(name)
+    group.advance(4000)
+  }
+  unmount(group, r0)
+  group.start(r1)
+  group.advance(5000)
+  expect(group.replica(r0).status.waits).toMatch(/^its disk lacks .* rebuild the group from the replicas/)
+  expect(group.replica(r1).status.waits).toMatch(/^the disks of the in-sync replicas \(r0\) lack /)
 })
 
 it("sets nothing aside for a record that was never acknowledged", () => {
