@@ -90,14 +90,20 @@ it.concurrent.each([{ mode: "primaryBackup", type: Tally }, ...MERGED])(
 )
 
 it.concurrent.each(MERGED)(
-  "$mode starts over once one replica accepts the loss",
-  async ({ type }) => {
+  "$mode is down until enough replicas accept the loss, and then starts over",
+  async ({ mode, type }) => {
     await using group = await HostGroup.start([type])
     await unmountAll(group, type)
-    const [, id = ""] =
-      /LOCKSTEP_ACCEPT_DATA_LOSS=(\S+)\)/.exec(group.host("r0").status[0]?.waits ?? "") ?? []
-    await group.stop("r0")
-    await group.start("r0", { dataDir: group.dataDir("r0-empty"), acceptDataLoss: [id] })
+    for (const name of mode === "leaderless" ? ["r0", "r1"] : ["r0"]) {
+      const status = await survey({ servers: group.server.url, group: "main" })
+      expect(assessHealth(status, []).health).toBe("down")
+      const idOf = () =>
+        /LOCKSTEP_ACCEPT_DATA_LOSS=(\S+)\)/.exec(group.host(name).status[0]?.waits ?? "")?.[1]
+      const id = await vi.waitUntil(idOf, 30_000)
+      await group.stop(name)
+      await group.start(name, { dataDir: group.dataDir(`${name}-empty`), acceptDataLoss: [id] })
+      await caughtUp([group.host(name)])
+    }
     await caughtUp(group.hosts)
     expect(await add(group, type)).toBe(1)
   },

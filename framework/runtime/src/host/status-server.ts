@@ -59,7 +59,7 @@ export function replicaReportOf(
   { forbiddenChannels, oldCallers, salvages, storesRemovedOutbox }: ReportedFacts,
 ): ReplicaReport {
   const mode = strictestModeOf(actors, host.group)
-  const { kind, traits, quorum, uses } = mode
+  const { kind, traits, quorum, holders, uses } = mode
   const splitObstacle = splitObstacleOf(mode, { dataDir, storesRemovedOutbox })
   return {
     replica: host.replica,
@@ -83,7 +83,7 @@ export function replicaReportOf(
     ...(oldCallers.length > 0 && { oldCallers }),
     ...(forbiddenChannels.length > 0 && { forbiddenChannels }),
     engine: host.build.parts.get("Node"),
-    mode: { kind, decides: traits.decides, quorum, usesLog: uses.includes("log") },
+    mode: { kind, decides: traits.decides, quorum, holders, usesLog: uses.includes("log") },
     live: host.live,
     caughtUp: host.caughtUp,
     clockMs: Date.now(),

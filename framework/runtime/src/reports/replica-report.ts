@@ -49,6 +49,8 @@ export interface ReplicaReport {
     readonly kind: string
     readonly decides: string
     readonly quorum: number
+    /** How many replicas store a write before it is acknowledged. Absent before 0.3.0. */
+    readonly holders?: number
     readonly usesLog: boolean
   }
   /**

@@ -101,6 +101,7 @@ export function* partitionProblems(survey: GroupStatusSnapshot, partition: numbe
   // A replica that has failed still serves the partitions that are caught up.
   const running = voters.filter(({ live, caughtUp }) => live || caughtUp)
   const able = running.filter((report) => report.halted === undefined && !report.onProbation)
+  const serving = running.filter(({ caughtUp, waits }) => caughtUp || waits === undefined).length
   if (mode?.decides === "primary") {
     const led = able.flatMap(({ replica, term }) => (term?.primary === replica && term.isPrimary ? term : []))
     if (led.length === 0) yield { health: "down", text: `partition ${partition} has no responding primary` }
@@ -108,12 +109,14 @@ export function* partitionProblems(survey: GroupStatusSnapshot, partition: numbe
       yield degraded(`partition ${partition} has a primary that waits for its lease or its backups`)
   } else if (mode?.decides !== "votes" && voters.length > 0 && running.length === 0)
     yield { health: "down", text: `partition ${partition} has stopped on all its responding replicas` }
-  else if (
-    mode?.decides !== "votes" &&
-    running.length > 0 &&
-    running.every(({ caughtUp, waits }) => !caughtUp && waits)
-  )
-    yield { health: "down", text: `partition ${partition} waits on all its responding replicas` }
+  else if (mode?.decides !== "votes" && running.length > 0 && serving < (mode?.holders ?? 1))
+    yield {
+      health: "down",
+      text:
+        serving === 0
+          ? `partition ${partition} waits on all its responding replicas`
+          : `partition ${partition} needs ${mode?.holders} replicas to complete a write, but only ${serving} can serve`,
+    }
   if (mode?.decides !== "votes") return
   // `stuckProblemOf` judges the voters that wait for a verdict.
   const voting = able.filter(({ waits, stuck }) => waits === undefined || stuck !== undefined)

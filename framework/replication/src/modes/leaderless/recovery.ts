@@ -105,13 +105,17 @@ export class ReplicaRecovery {
     return [...needed].filter((peer) => peer !== replica && !this.#compared.has(peer))
   }
 
-  /** Whether each of this replica's ranges has enough present or former owners that were ready when compared. */
+  /**
+   * Whether each of this replica's ranges has enough present or former owners that were ready when compared. A write
+   * is on `w` disks, so it may be missing once `w` owners, including this one, lack their data.
+   */
   get #hasIntactPeers(): boolean {
     const [state, ready] = [this.#state, this.#ready]
-    const { placement, replica, options } = state
+    const { placement, replica, options, rules } = state
+    const tolerated = options.needsIntactPeers === "all" ? 0 : Math.max(0, rules.w - 2)
     return ALL_RANGES.filter((range) => state.owns(range)).every((range) => {
       const others = placement.ring.route(range).owners.filter((owner) => owner !== replica)
-      if (options.needsIntactPeers === "all" && !others.every((owner) => ready.has(owner))) return false
+      if (others.filter((owner) => !ready.has(owner)).length > tolerated) return false
       return [...others, ...placement.formerOwners(range)].some((owner) => ready.has(owner))
     })
   }

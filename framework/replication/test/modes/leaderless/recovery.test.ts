@@ -40,6 +40,22 @@ describe("a replica with a lost disk", () => {
     expect(group.names.map((name) => group.replica(name).status.caughtUp)).toEqual([true, true, true])
   })
 
+  it.each([
+    { w: 2, caughtUp: false },
+    { w: 3, caughtUp: true },
+  ])("recovers beside a second empty folder only if a write is on more disks: w = $w", ({ w, caughtUp }) => {
+    const group = new Quorums(Register, { r: 2, w })
+    const [first, second] = group.of("a")
+    group.asks("write", "a", "x")
+    for (const name of [first, second]) group.stop(name)
+    for (const name of [first, second]) group.replaceDisk(name, { needsIntactPeers: "one" })
+    group.advance(20_000)
+    expect([group.replica(first).status, group.replica(second).status]).toMatchObject([
+      { caughtUp },
+      { caughtUp },
+    ])
+  })
+
   it("does not wait for a dead voter that it is to replace", () => {
     const [group, standby] = [new Quorums(Register), ReplicaId("r3")]
     group.stop(ReplicaId("r0"))
