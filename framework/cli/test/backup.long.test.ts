@@ -203,7 +203,7 @@ describe("a signed project with a group of each mode", { timeout: 600_000 }, () 
     const refused = await bank.project.run("restore", "--from-replicas")
     expect(refused).toMatchObject({ code: 3, stderr: expect.stringContaining("--accept-loss") })
     expect(refused.stdout).toMatch(/^bank\/0: keeps the checkpoint of .* Calls after .* are lost\.$/m)
-    expect(refused.stdout).toMatch(/^sites\/0: keeps everything .* No acknowledged write is lost\.$/m)
+    expect(refused.stdout).toMatch(/^sites\/0: keeps everything .* No acknowledged write is lost, unless /m)
     // The replicas wait now, and tell a desk that has no record.
     rmSync(bank.project.path("keys/groups.json"))
     expect(await bank.project.run("apply")).toMatchObject({
@@ -241,5 +241,24 @@ describe("a signed project with a group of each mode", { timeout: 600_000 }, () 
     await bank.succeed("apply", "--start-empty", "primary")
     await expectToContinue({ ...balances, ...Object.fromEntries(KEYS.map((key) => [`Primary/${key}`, 0])) })
     expect(readdirSync(dataOf("replica-r0"))).toContainEqual(expect.stringMatching(/\.sqlite\.of-/))
+  })
+
+  it("is not rebuilt without consent from folders that have replaced a disk", async () => {
+    await loseDisks(["replica-r1"])
+    bank.supervisor.start("replica-r1")
+    await bank.succeed("apply")
+    await bank.supervisor.stop("replica-r0")
+    await bank.supervisor.stop("replica-r1")
+    await loseDisks(["replica-r2"])
+    bank.supervisor.start("replica-r2")
+    const status = async () => (await bank.project.run("status")).stdout
+    await expect.poll(status, POLL).toMatch(/r2 is waiting: its disk[^]*r2 is waiting: The replica's disk/)
+    await loseDisks(SERVERS)
+    bank.supervisor.start(...SERVERS, "replica-r0", "replica-r1")
+    for (const [group, doubted] of Object.entries({ primary: "r2", sites: "r1, r2" }))
+      expect.soft(await bank.project.run("restore", "--from-replicas", "--group", group)).toMatchObject({
+        code: 3,
+        stdout: expect.stringContaining(`Writes that only ${doubted} held are lost`),
+      })
   })
 })

@@ -36,14 +36,20 @@ export async function chooseRemains(
     checkpoints.map((one) => ({ replica, ...one })),
   )
   if (access.mode.traits.decides === "votes") return await agreedOf(access, held, offers)
-  // A replica that has started but never stored a write has files without a log id.
+  const isPrimaryBackup = access.mode.traits.decides === "primary"
+  // A replica that has started but never stored a write has files without a log id. In the merging modes, its
+  // obstacle tells whether it had another disk. A backup cannot tell, but should have had the primary's writes.
+  const mayBeEmpty = !isPrimaryBackup || current.size === 0
   const isComplete = (name: string): boolean => {
     const offer = offers.get(name)
-    return offer !== undefined && offer.obstacle === undefined && (current.has(name) || offer.logId === "")
+    return (
+      offer !== undefined &&
+      offer.obstacle === undefined &&
+      (current.has(name) || (mayBeEmpty && offer.logId === ""))
+    )
   }
   const missing = voters.filter((name) => !isComplete(name))
   const newest = [...Map.groupBy(held, ({ replica }) => replica).values()].flatMap((all) => all.slice(-1))
-  const isPrimaryBackup = access.mode.traits.decides === "primary"
   const chosen = isPrimaryBackup ? await furthestOf(access, newest) : newest
   const names = chosen.map(({ replica }) => replica).join(", ")
   const kept =
@@ -52,7 +58,7 @@ export async function chooseRemains(
   const mayLose = missing.length >= (isPrimaryBackup ? 1 : access.mode.holders)
   const lost = mayLose
     ? `Writes that only ${missing.join(", ")} held are lost.`
-    : "No acknowledged write is lost."
+    : "No acknowledged write is lost, unless it is on a disk that a replica no longer uses."
   return { held: chosen, summary: `${kept} ${lost}`, mayLose }
 }
 

@@ -7,6 +7,8 @@ import { replaceFileAtomically } from "./synced.ts"
 
 const PENDING = " pending"
 
+type Location = ReplicaLocation & { readonly logId: string; readonly dataDir: string | undefined }
+
 /**
  * Orders the data directories that one replica has used (see design decision 19). Each directory adds a start
  * marker to the log before it acknowledges its first write, and its generation is the resulting number of markers.
@@ -21,13 +23,10 @@ export class DiskGeneration {
   #isPending = false
   #claiming: Promise<void> | undefined
 
-  constructor(
-    connection: Connection,
-    of: ReplicaLocation & { readonly logId: string; readonly dataDir: string | undefined },
-  ) {
+  constructor(connection: Connection, of: Location) {
     this.#connection = connection
     this.#of = of
-    this.#file = of.dataDir && join(of.dataDir, `${fileStemOf(of)}.generation.${of.logId}`)
+    this.#file = fileOf(of)
     if (this.#file === undefined || !existsSync(this.#file)) return
     const text = readFileSync(this.#file, "utf8")
     this.#number = Number.parseInt(text) || 1
@@ -67,4 +66,14 @@ export class DiskGeneration {
     this.#number = number
     this.#isPending = isPending
   }
+}
+
+/** Whether the directory has taken the place of another one, and has acknowledged no write since. */
+export function isGenerationPending(of: Location): boolean {
+  const file = fileOf(of)
+  return file !== undefined && existsSync(file) && readFileSync(file, "utf8").includes(PENDING)
+}
+
+function fileOf(of: Location): string | undefined {
+  return of.dataDir && join(of.dataDir, `${fileStemOf(of)}.generation.${of.logId}`)
 }
