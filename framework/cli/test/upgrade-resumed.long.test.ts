@@ -59,3 +59,34 @@ it("resumes the removal of a class that has left the partitions on different bui
   expect(code, `lockstep upgrade\n${stderr}`).toBe(0)
   expect([await executing(), new Set(await addToAll())]).toEqual([[3, 3], new Set([3])])
 }, 480_000)
+
+it("warns of the replica that an interrupted upgrade has left behind before a restore, and names the remedy", async () => {
+  await using bank = new Deployed(counter({ mode: 'primaryBackup({ replication: "synchronous" })' }))
+  await bank.render()
+  bank.supervisor.start()
+  await bank.succeed("apply")
+  const next = counter({
+    mode: 'primaryBackup({ replication: "synchronous" })',
+    version: "version: 2, migrations: { 1: (old) => old }",
+  })
+  using killed = bank.upgrade(next)
+  const third = Promise.withResolvers<void>()
+  bank.beforeRestart = async () => {
+    if (bank.restarts.length < 3) return
+    third.resolve()
+    await new Promise(() => {})
+  }
+  await third.promise
+  killed.child.kill("SIGKILL")
+  await killed.ended
+  await bank.succeed("backup", "half.backup")
+  expect(await bank.project.run("restore", "half.backup", "--replace")).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(new RegExp(`build on ${bank.restarts[2]}, .* Run lockstep upgrade`)),
+  })
+
+  bank.beforeRestart = async () => {}
+  const { code, stderr } = await bank.upgrade(next).ended
+  expect(code, `lockstep upgrade\n${stderr}`).toBe(0)
+  await bank.succeed("apply")
+}, 300_000)

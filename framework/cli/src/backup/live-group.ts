@@ -209,7 +209,9 @@ class LiveGroup {
         return new Failure(
           "refused",
           `in group ${this.#group}, ${why.join(" and ") || "no replica is left"}. ${risk} would be missing from the backup. Nothing was written.`,
-          `bring the replicas back, or accept that with ${withoutFlagsOf(missing)}`,
+          offers.size === 0
+            ? "bring the replicas back; lockstep status says what they wait for"
+            : `bring the replicas back, or accept that with ${withoutFlagsOf(missing)}`,
         )
       printStderr(`Warning: ${risk} are missing from ${this.#group}/${access.log.partition}.`)
     }

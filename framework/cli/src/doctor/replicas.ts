@@ -105,7 +105,11 @@ function troubleOf(
   const found = partition.onProbation ? "is on probation" : lagOf(report, partition, logs)
   const remedy =
     "do not restart another replica until this one has recovered; to watch the recovery, run lockstep status --watch"
-  return found === undefined ? undefined : { found, remedy }
+  if (found === undefined) return undefined
+  return {
+    found,
+    remedy: partition.waits === undefined ? remedy : `do what the replica asks for. Otherwise, ${remedy}`,
+  }
 }
 
 /** Describes how a replica is behind, or returns undefined if it is not. */

@@ -26,6 +26,7 @@ import { print, printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { describeChannelRisks } from "./channel-warnings.ts"
 import { withCurrentLinks } from "./links.ts"
+import { describeOlderReplicas } from "./older-replicas.ts"
 import { describeRunRisks } from "./open-runs.ts"
 import { planRebuild } from "./rebuild.ts"
 import { refusal } from "./replacement.ts"
@@ -89,6 +90,7 @@ export async function restore(options: RestoreOptions): Promise<void> {
   const archived = archive?.groups.map(({ group }) => group)
   for (const warning of await describeChannelRisks(connection, plan.targets, archived)) printStderr(warning)
   for (const warning of await describeRunRisks(plan.targets, plan.records)) printStderr(warning)
+  for (const warning of await describeOlderReplicas(connection, plan.targets)) printStderr(warning)
   if (options.dryRun) {
     for (const { description } of plan.targets) print(description)
     return printStderr("Dry run: nothing was changed.")

@@ -117,7 +117,7 @@ export class Rollout {
     return new Failure(
       "unfinished",
       [`${why.replace(/\.$/, "")}. No more replicas will be restarted.`, ...states].join(" "),
-      `check the output of the replica named above. ${restarter.advice}To continue the upgrade, run lockstep upgrade again. To roll back, ${rollback}`,
+      `check the output of the replica named above. ${restarter.advice}To continue the upgrade, run lockstep upgrade again. To roll back, ${rollback}, unless the new build has already stored a later version of a class`,
     )
   }
 }
