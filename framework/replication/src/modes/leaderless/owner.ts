@@ -36,10 +36,14 @@ export function handlePeerWriteRequest(
 ): void {
   const { store, sessions, epoch } = state
   const { token, updates, proposal } = write
-  if (state.isLost || state.isBacklogged || state.diskError !== undefined) return // the sender retries
+  const cannotStore = state.isLost || state.diskError !== undefined
+  // The coordinator keeps the actors locked until its witnesses have answered.
+  if (cannotStore && proposal !== undefined && sessions.find(proposal) === "new")
+    sessions.set(proposal, { _tag: "Fenced" })
   const attempt = proposal && sessions.find(proposal)
   const isOpen = typeof attempt === "object" ? attempt._tag === "Taken" : attempt === "new"
   if (proposal !== undefined && !isOpen) return state.sendToPeer(to, { _tag: "Rejected", token })
+  if (cannotStore || state.isBacklogged) return // the sender retries
   const isQuiet = write.asksQuiet && hasNoConcurrentWrites(state, updates)
   if (store.join(updates) === undefined) return state.sendToPeer(to, missingBaseReply(state, write))
   if (proposal !== undefined && attempt === "new") {

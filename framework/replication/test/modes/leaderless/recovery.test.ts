@@ -28,6 +28,20 @@ describe("a replica with a lost disk", () => {
     expect(group.asks("get", "a")).toBe("x")
   })
 
+  it("rejects a proposed write, so that the actor does not stay locked", () => {
+    const group = new Quorums(Register, { r: 1 })
+    const [, empty, away] = group.of("a")
+    group.stop(away)
+    group.replaceDisk(empty)
+    group.advance(1000)
+    group.call("write", "a", "x")
+    group.advance(200)
+    expect(group.sent("Rejected")).not.toEqual([])
+    const read = group.call("get", "a")
+    group.advance(200)
+    expect(read.settled).toBe(1)
+  })
+
   it("serves without the write if the operator accepts the loss", () => {
     const { group } = lost({ acceptsDataLoss: true })
     expect(group.asks("get", "a")).toBe("")
