@@ -16,6 +16,8 @@ if (major < 22)
 
 // Tests start thousands of Node processes, which inherit this variable and then share compiled modules.
 process.env["NODE_COMPILE_CACHE"] ??= join(import.meta.dirname, ".cache/compiled")
+// The workers of one run, and the programs that they start, share a lock on dist/ under this name.
+process.env["TEST_RUN"] ??= String(process.pid)
 
 const source = {
   // Set explicitly: with tsconfig discovery, files outside an "include" would keep raw decorators.

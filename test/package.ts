@@ -14,8 +14,8 @@ export const PACKAGE_HOOKS = new URL("groups/package-hooks.mjs", import.meta.url
  * because it is what users run, and it starts in a third of the time that the workspaces' modules take.
  */
 export async function buildPackage(): Promise<void> {
-  // All workers of one vitest run have the same parent, so a run that was killed does not block the next.
-  const lock = join(PACKAGE, `.cache/package-${process.ppid}.lock`)
+  // Each run has its own lock, so a run that was killed does not block the next.
+  const lock = join(PACKAGE, `.cache/package-${process.env["TEST_RUN"] ?? process.ppid}.lock`)
   while (mkdirSync(lock, { recursive: true }) === undefined) await sleep(50)
   try {
     const builtMs = changedMs("dist/manifest.schema.json") // the build's last file
