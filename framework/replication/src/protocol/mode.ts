@@ -243,7 +243,8 @@ export interface ReplicaOptions extends PartitionMembership {
   /**
    * How many peers must have their data before this replica recovers. An empty folder needs one, because such replicas
    * would otherwise recover nothing from each other, and serve that. An outdated disk needs all, because replicas that
-   * get such disks back together may have held the only copies of a write.
+   * get such disks back together may have held the only copies of a write. With `"one"`, a leaderless replica also
+   * waits while a write quorum of owners lacks its data.
    */
   readonly needsIntactPeers?: "one" | "all"
   /**
