@@ -83,6 +83,8 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   #probes = new Map<number, ReplicaId>()
   #probeAtMs = Number.NEGATIVE_INFINITY
   #replyBytes = 0
+  /** The latest decline by a coordinator. It has also delayed the calls that were queued at that time. */
+  #lastDecline: { readonly detail: string; readonly atMs: number } | undefined
 
   constructor(options: ClientOptions, rules: QuorumRules) {
     this.#options = options
@@ -168,7 +170,11 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
     for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs))
       // Replicas deduplicate by attempt, not by command number, so the session opens locally.
       if (batch.kind === "opening") session.handleOpened(batch, SessionId(1))
-      else this.#send(batch)
+      else {
+        const { detail, atMs = -Infinity } = this.#lastDecline ?? {}
+        if (atMs > batch.deadlineMs - this.#options.limits.deadlineMs) batch.queuedBehind = detail
+        this.#send(batch)
+      }
   }
 
   #probe(): void {
@@ -323,6 +329,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
       case "Declined":
         if (message.replica === attempt.coordinator) {
           batch.declined = { detail: `${message.replica} ${reply.detail}.`, missing: reply.missing }
+          this.#lastDecline = { detail: batch.declined.detail, atMs: this.#nowMs }
           return this.#abandonAttempt(batch, attempt)
         }
         attempt.fenced.add(message.replica)
@@ -385,9 +392,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
     for (const batch of this.#session.inFlight.values()) {
       if (this.#nowMs < batch.deadlineMs) continue
       const mayTakeEffect = batch.kind === "command" && (batch.attempt !== undefined || batch.isRetried)
-      // Declined attempts may have used up the time, and left the last one none.
-      const earlier = batch.declined === undefined ? "" : ` In an earlier attempt, ${batch.declined.detail}`
-      if (mayTakeEffect) this.#session.giveUp(batch, this.#outcomeUnknown(TOO_FEW_CONFIRMED + earlier))
+      if (mayTakeEffect) this.#session.giveUp(batch, this.#outcomeUnknown(TOO_FEW_CONFIRMED + batch.delay))
       else this.#session.abandon(batch, () => this.#noQuorum(batch))
     }
     this.#session.expireWaiting(this.#nowMs, () => this.#noQuorum())
@@ -417,7 +422,8 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
     const away = asked.filter((replica) => !this.#isPresent(replica))
     const missing = [...new Set([...away, ...(batch?.declined?.missing ?? [])])].toSorted()
     const needed = batch?.kind === "query" ? this.#readQuorumOf(batch) : this.#rules.w
-    const detail = batch?.declined?.detail ?? "Too few replicas replied before the deadline."
+    const detail =
+      batch?.declined?.detail ?? `Too few replicas replied before the deadline.${batch?.delay ?? ""}`
     return new NoQuorum({
       needed,
       testimonies: [],

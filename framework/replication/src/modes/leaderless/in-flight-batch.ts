@@ -58,6 +58,8 @@ export class InFlightBatch<Call extends SubmittedCall> extends ClientBatch<Call>
   isRetried = false
   /** The reason why a coordinator last declined the batch. */
   declined: { readonly detail: string; readonly missing: ReadonlyArray<ReplicaId> } | undefined
+  /** The reason why another batch was declined while this one was queued. */
+  queuedBehind: string | undefined
 
   constructor(batch: EncodedClientBatch<Call>) {
     super(batch)
@@ -65,6 +67,12 @@ export class InFlightBatch<Call extends SubmittedCall> extends ClientBatch<Call>
       if (call !== undefined) this.ranges.add(hashRangeOfActor(actorRowId(call.type, call.key)))
     this.r = batch.calls[0]?.r
     this.isLong = batch.kind === "command" && batch.calls[0]?.isLong === true
+  }
+
+  /** Ends an error message with the decline that may have used up the batch's time. Empty if there was none. */
+  get delay(): string {
+    if (this.declined !== undefined) return ` In an earlier attempt, ${this.declined.detail}`
+    return this.queuedBehind === undefined ? "" : ` The call waited behind another call: ${this.queuedBehind}`
   }
 
   get isPrompt(): boolean {

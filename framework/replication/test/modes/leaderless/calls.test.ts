@@ -39,6 +39,19 @@ describe("a command", () => {
     expect(error?.message).toMatch(/In an earlier attempt, r\d could not read the actor's state/)
   })
 
+  it("that has waited behind a declined call names the reason", () => {
+    const group = new Quorums(Tallies, { limits: { windowMax: 1 } })
+    group.lose(["Read"])
+    group.call("add", "a", "x")
+    group.advance(1500)
+    const call = group.call("add", "a", "y")
+    group.advance(7000)
+    group.lose(["Written"])
+    expect(group.ended(call).error?.message).toMatch(
+      /behind another call: r\d could not read the actor's state/,
+    )
+  })
+
   it("completes within a second when its only witness dies", () => {
     const group = new Quorums(Tallies)
     const [, second, third] = group.of("a")
