@@ -37,8 +37,8 @@ export async function chooseRemains(
   )
   if (access.mode.traits.decides === "votes") return await agreedOf(access, held, offers)
   const isPrimaryBackup = access.mode.traits.decides === "primary"
-  // A replica that has started but never stored a write has files without a log id. In the merging modes, its
-  // obstacle tells whether it had another disk. A backup cannot tell, but should have had the primary's writes.
+  // A replica that has started but never stored a write has files without a log id. Its obstacle tells whether
+  // it has missed any. A backup of version 0.2.0 cannot tell, but should have had the primary's writes.
   const mayBeEmpty = !isPrimaryBackup || current.size === 0
   const isComplete = (name: string): boolean => {
     const offer = offers.get(name)

@@ -98,6 +98,8 @@ export interface TermStatus extends TermReport {
   readonly leased: boolean
   /** Position of the latest replication record that this replica knows to be committed. */
   readonly committed: number
+  /** Whether this replica has, at some time since it started, held all records that the log calls committed. */
+  readonly hasCopiedRecords?: boolean
   /** The log can be truncated below this position, because every in-sync replica has a later checkpoint. */
   readonly logBelow?: number
   /**

@@ -23,6 +23,7 @@ import {
 import { classShapeOf } from "../classes/class-shape.ts"
 import { OFFER } from "../control/questions.ts"
 import { serve } from "../control/serve.ts"
+import { CatchUpMarker } from "../storage/catch-up-marker.ts"
 import { isGenerationPending } from "../storage/disk-generation.ts"
 import { LogExecutionHistory } from "../storage/executed-logs.ts"
 import { readJournal } from "../storage/journal-reader.ts"
@@ -195,6 +196,7 @@ function withChanges(
 
 /** Returns what the marker files say against the partition's data. */
 function doubtAbout(dataDir: string, of: ReplicaLocation & { readonly logId: string }): string | undefined {
+  if (new CatchUpMarker(dataDir, of).isSet) return "had not caught up since its last start"
   // A folder without a write does not name its log, so a marker of any log counts.
   const markers = readdirSync(dataDir).filter((name) => name.startsWith(`${fileStemOf(of)}.disk.${of.logId}`))
   if (markers.some((name) => /\.lost[^.]*$/.test(name))) return "was recovering from a lost disk"

@@ -178,6 +178,7 @@ export class ReplicaHost {
       const saved = this.#failed ? undefined : this.#erasures?.tick(this.#protocol.status)
       if (saved !== undefined) this.#log?.append(saved)
       this.#parts.executedLogs?.recordProgress(this, performance.now())
+      this.#parts.catchUp?.update(this.#protocol)
     }, tickMs)
     const requestSubject = clientRequestSubject(place.group, place.partition, place.replica)
     const requests = connection.subscribe(requestSubject, (_, bytes) => {
@@ -597,6 +598,7 @@ export class ReplicaHost {
     // Write the markers first. After a crash midway, the replica must not restart as a voter with an empty
     // state.
     this.#disk?.markLost()
+    this.#parts.catchUp?.set()
     this.#parts.checkpoints?.setProbation("open")
     this.#parts.journal?.reset()
     const evidence = this.#parts.checkpoints?.putAside(report.applied)

@@ -148,7 +148,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       waits: lostWrites ?? this.#running.finder?.waitReason ?? this.#logCursor.waitReason,
       repeated: 0,
       malformed: this.#malformed,
-      term: termStatus(this.#state, this.#role, backup?.offer),
+      term: termStatus(this.#state, this.#role, {
+        offer: backup?.offer,
+        hasCopiedRecords: this.#hasCopiedRecords,
+      }),
       messaging: outbox && (() => messagingViewOf(this.#state, this.#role, outbox)),
       split: () => splitViewOf(this.#state, this.#role),
       stored: () => ({

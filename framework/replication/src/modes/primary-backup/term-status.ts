@@ -1,7 +1,7 @@
 import { classVersionsOf } from "@lockstep/actor"
 import { encodePeerReport, type Schema } from "@lockstep/core"
 import type { MessagingView, ReplicaRole, SplitView } from "../../protocol/status.ts"
-import type { SuccessionOffer, TermStatus } from "../../protocol/term.ts"
+import type { TermStatus } from "../../protocol/term.ts"
 import type { Backup } from "./backup.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { Primary } from "./primary.ts"
@@ -13,7 +13,7 @@ import { describeSharedModeOptions } from "./setting-mismatches.ts"
 export function termStatus(
   state: ReplicaState,
   role: Primary | Backup,
-  offer: SuccessionOffer | undefined,
+  own: Pick<TermStatus, "offer" | "hasCopiedRecords">,
 ): TermStatus {
   const isPrimary = role instanceof Primary
   return {
@@ -29,7 +29,7 @@ export function termStatus(
     degradedCommands: state.degradedCommands,
     failovers: state.failovers,
     margin: isPrimary ? role.margin : undefined,
-    offer,
+    ...own,
   }
 }
 
