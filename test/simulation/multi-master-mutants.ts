@@ -162,7 +162,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     name: "empty-sites-recover",
     bug: "sites with empty folders recover from each other",
     file: "replication/src/modes/multi-master/readiness.ts",
-    find: "options.needsIntactPeers !== undefined",
+    find: "options.diskLoss !== undefined",
     replace: "false",
     seed: 16,
     seedsMax: 100,

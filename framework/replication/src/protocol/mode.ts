@@ -241,12 +241,12 @@ export interface ReplicaOptions extends PartitionMembership {
   /** The state of the disk at startup, for modes that read no log. Default: `"intact"`. */
   readonly disk?: DiskState
   /**
-   * How many peers must have their data before this replica recovers. An empty folder needs one, because such replicas
-   * would otherwise recover nothing from each other, and serve that. An outdated disk needs all, because replicas that
-   * get such disks back together may have held the only copies of a write. With `"one"`, a leaderless replica also
-   * waits while a write quorum of owners lacks its data.
+   * Set if the lost data may be on another disk of this replica. The folder is `"absent"` if it has none of the
+   * replica's files, and `"outdated"` if the replica has used another one since. Replicas that change folders together
+   * may have held the only copies of a write, so such a replica recovers only while its peers have their data. A
+   * leaderless replica that is `"absent"` needs only enough owners to include a copy of each write.
    */
-  readonly needsIntactPeers?: "one" | "all"
+  readonly diskLoss?: "absent" | "outdated"
   /**
    * If true, a replica that has lost its disk recovers from the peers that respond, without waiting for the
    * others. An operator sets this, accepting that acknowledged writes may be lost.

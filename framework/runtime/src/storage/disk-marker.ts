@@ -163,7 +163,7 @@ export class DiskLossMarker {
   begin(found: {
     readonly journalFirst: number | undefined
     readonly hasCheckpoint: boolean
-  }): Pick<ReplicaOptions, "disk" | "acceptsDataLoss" | "needsIntactPeers"> {
+  }): Pick<ReplicaOptions, "disk" | "acceptsDataLoss" | "diskLoss"> {
     const { journalFirst, hasCheckpoint } = found
     this.#hasJournal = journalFirst !== undefined
     if (journalFirst === undefined ? this.#state === "intact" : journalFirst > 1 && !hasCheckpoint)
@@ -171,8 +171,8 @@ export class DiskLossMarker {
     const { acceptsDataLoss } = this
     if (!this.isLost) return { disk: this.#isFirstStart ? "first-start" : "intact" }
     if (acceptsDataLoss) return { disk: "lost", acceptsDataLoss }
-    if (this.#is(OUTDATED)) return { disk: "lost", acceptsDataLoss, needsIntactPeers: "all" }
-    return { disk: "lost", acceptsDataLoss, ...(this.#is(ABSENT) && { needsIntactPeers: "one" }) }
+    if (this.#is(OUTDATED)) return { disk: "lost", acceptsDataLoss, diskLoss: "outdated" }
+    return { disk: "lost", acceptsDataLoss, ...(this.#is(ABSENT) && { diskLoss: "absent" }) }
   }
 
   /**

@@ -95,7 +95,7 @@ it("finds a disk outdated only once another folder has claimed the replica", asy
   expect((await start({ dataDir: temporary })).disk).toBe("intact")
   await start()
   const returned = await start()
-  expect(returned).toMatchObject({ disk: "lost", needsIntactPeers: "all" })
+  expect(returned).toMatchObject({ disk: "lost", diskLoss: "outdated" })
   expect((await start({ dataDir: temporary })).disk).toBe("intact")
   returned.marker.markRecovered()
   await returned.marker.claim()

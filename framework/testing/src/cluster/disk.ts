@@ -59,7 +59,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   state: DiskState = "first-start"
   #backupState: DiskState = "lost"
   /** Set once an empty folder has taken the place of the disk, and once the disk has returned after that. */
-  needsIntactPeers: "one" | "all" | undefined
+  diskLoss: "absent" | "outdated" | undefined
   isFull = false
   /** Extra latency of each sync. */
   slowMs = 0
@@ -285,13 +285,13 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   unmount(): void {
     this.backUp()
     this.wipe()
-    this.needsIntactPeers = "one"
+    this.diskLoss = "absent"
   }
 
   /** Restores the backup. The replica must be down. */
   rollBack(): void {
-    const isOutdated = this.needsIntactPeers === "one" && this.state === "intact"
-    this.needsIntactPeers = isOutdated ? "all" : undefined
+    const isOutdated = this.diskLoss === "absent" && this.state === "intact"
+    this.diskLoss = isOutdated ? "outdated" : undefined
     this.#checkpoints = this.#backup.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
     this.state = isOutdated ? "lost" : this.#backupState
     Object.assign(this, this.#backupStuck)

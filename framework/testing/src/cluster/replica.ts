@@ -149,7 +149,7 @@ export class SimulatedReplica {
       callers: "unrestricted",
       shelf: disk,
       disk: state,
-      ...(state === "lost" && disk.needsIntactPeers && { needsIntactPeers: disk.needsIntactPeers }),
+      ...(state === "lost" && disk.diskLoss && { diskLoss: disk.diskLoss }),
       ...hooks.onStart(from?.restore?.header),
       staged: mode.storage === "copies" ? disk.held : disk.stage.digests(),
       ...from,

@@ -67,7 +67,7 @@ export class ReplicaRecovery {
       this.#waitReason = `this replica's disk may have lost acknowledged writes. The replica is waiting to recover the data from ${awaited.join(", ")}`
       return
     }
-    if (state.options.needsIntactPeers !== undefined && !this.#hasIntactPeers) {
+    if (state.options.diskLoss !== undefined && !this.#hasIntactPeers) {
       this.#waitReason =
         "this replica's data directory lacks acknowledged writes, and the other owners of some of its actors may lack them too"
       return
@@ -112,7 +112,7 @@ export class ReplicaRecovery {
   get #hasIntactPeers(): boolean {
     const [state, ready] = [this.#state, this.#ready]
     const { placement, replica, options, rules } = state
-    const tolerated = options.needsIntactPeers === "all" ? 0 : Math.max(0, rules.w - 2)
+    const tolerated = options.diskLoss === "outdated" ? 0 : Math.max(0, rules.w - 2)
     return ALL_RANGES.filter((range) => state.owns(range)).every((range) => {
       const others = placement.ring.route(range).owners.filter((owner) => owner !== replica)
       if (others.filter((owner) => !ready.has(owner)).length > tolerated) return false

@@ -38,7 +38,7 @@ export class ReplicaReadinessTracker {
     this.#peers = peers
     this.#store = store
     this.#isRecovered = disk === "intact" || (disk === "first-start" && roster.epoch === 1)
-    this.#needsIntactPeer = options.needsIntactPeers !== undefined
+    this.#needsIntactPeer = options.diskLoss !== undefined
     this.#hasCaughtUp = peers.members.length === 0
     this.updateRoster(roster)
   }
@@ -105,8 +105,7 @@ export class ReplicaReadinessTracker {
 
   #hasIntactPeers(): boolean {
     const { voters } = this.#peers
-    const intact = voters.filter((voter) => this.#peers.baselineOf(voter) !== undefined).length
-    return intact > 0 && (this.#options.needsIntactPeers !== "all" || intact === voters.length)
+    return voters.length > 0 && voters.every((voter) => this.#peers.baselineOf(voter) !== undefined)
   }
 
   #isCaughtUp(nowMs: number, waitedMs: number): boolean {

@@ -70,7 +70,7 @@ type Options = Partial<LeaderlessOptions> & ClusterOptions & { readonly replicas
 export class Quorums extends Cluster {
   roster: Roster = this.membership.roster
   /** Extra options for the replica that is being started. */
-  starting: Pick<ReplicaOptions, "disk" | "acceptsDataLoss" | "needsIntactPeers"> | undefined
+  starting: Pick<ReplicaOptions, "disk" | "acceptsDataLoss" | "diskLoss"> | undefined
   readonly #rules: QuorumRules
   readonly #type: string
 
@@ -90,10 +90,7 @@ export class Quorums extends Cluster {
   }
 
   /** Restarts a replica with an empty disk that is marked as lost. */
-  replaceDisk(
-    name: ReplicaId,
-    options: Pick<ReplicaOptions, "acceptsDataLoss" | "needsIntactPeers"> = {},
-  ): void {
+  replaceDisk(name: ReplicaId, options: Pick<ReplicaOptions, "acceptsDataLoss" | "diskLoss"> = {}): void {
     this.node(name).lose()
     this.starting = { disk: "lost", ...options }
     this.restart(name)

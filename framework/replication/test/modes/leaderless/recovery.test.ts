@@ -62,7 +62,7 @@ describe("a replica with a lost disk", () => {
     const [first, second] = group.of("a")
     group.asks("write", "a", "x")
     for (const name of [first, second]) group.stop(name)
-    for (const name of [first, second]) group.replaceDisk(name, { needsIntactPeers: "one" })
+    for (const name of [first, second]) group.replaceDisk(name, { diskLoss: "absent" })
     group.advance(20_000)
     expect([group.replica(first).status, group.replica(second).status]).toMatchObject([
       { caughtUp },

@@ -39,6 +39,34 @@ describe("a replica that lost its disk", () => {
   })
 })
 
+describe("two empty folders beside a site that has missed a write", () => {
+  it.each([
+    { until: "one has its disk back", isRemounted: true, count: 7 },
+    { until: "one accepts the loss", isRemounted: false, count: 0 },
+  ])("wait until $until", ({ isRemounted, count }) => {
+    const cluster = baskets()
+    cluster.stop(R2)
+    ask(cluster, "add", "a", 7)
+    const { disk } = cluster.node(R0)
+    for (const name of [R0, R1]) {
+      cluster.node(name).lose()
+      cluster.node(name).options = { disk: "lost", diskLoss: "absent" }
+    }
+    for (const name of cluster.names) cluster.restart(name)
+    cluster.advance(40_000)
+    const waiting = { caughtUp: false, waits: expect.stringContaining("from r0.") }
+    expect(cluster.replica(R1).status).toMatchObject(waiting)
+    const accepted = { options: { disk: "lost", acceptsDataLoss: true } }
+    Object.assign(cluster.node(R0), isRemounted ? { disk, options: {} } : accepted)
+    cluster.start(R0)
+    cluster.advance(3000)
+    expect(cluster.names.map((name) => cluster.replica(name).status.caughtUp)).toEqual([true, true, true])
+    cluster.renewClient()
+    turnTo(cluster, R1)
+    expect(ask(cluster, "get", "a")).toBe(count)
+  })
+})
+
 describe("clients switch replicas without an error or a delay", () => {
   it.each([
     { _tag: "JournalFailed", error: "ENOSPC" },
