@@ -64,7 +64,6 @@ async function add(group: HostGroup, type: Type): Promise<number> {
 async function unmountAll(group: HostGroup, type: Type): Promise<void> {
   for (let i = 0; i < 5; i++) await add(group, type)
   if (type === Tally) await group.abreast()
-  await sleep(1000) // for a renewal
   await group.stopAll()
   for (const name of group.names) await group.start(name, { dataDir: group.dataDir(`${name}-empty`) })
   await vi.waitUntil(() => group.hosts.some(({ status }) => status[0]?.waits?.includes("mounted")), 30_000)
@@ -115,7 +114,6 @@ async function unmountInTurn(group: HostGroup, type: Type): Promise<void> {
   await add(group, type)
   await restartInTurn(group, (name) => `${name}-temporary`)
   expect(await add(group, type)).toBe(2)
-  await sleep(1000) // for a renewal
 }
 
 async function restartInTurn(

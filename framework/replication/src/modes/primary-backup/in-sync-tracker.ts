@@ -3,6 +3,16 @@ import type { ReplicaState } from "./replica-state.ts"
 import { isSameIncarnation, type TermState } from "./term-tracker.ts"
 import type { Incarnation } from "./term-entry.ts"
 
+interface Renewals {
+  /**
+   * The lease renewals that may still take effect, and truncate the log. A lost renewal must not count, because no
+   * backup learns of its position, and an idle one would never take a checkpoint beyond it.
+   */
+  proposals(): ReadonlyArray<Pick<TermState, "logBelow">>
+  /** The position that the next renewal declares committed. */
+  committed(): number
+}
+
 /**
  * Decides, on the primary, which backups belong in the in-sync set: the replicas that keep up with the
  * primary and may be elected. A change to the set takes effect only once the primary has written it to the
@@ -13,18 +23,10 @@ export class InSyncTracker {
   readonly #followers: BackupProgressTracker
   /** The time at which this replica became the primary. A backup's timeout never starts before this time. */
   readonly #sinceMs: number
-  /**
-   * The lease renewals that may still take effect, and truncate the log. A lost renewal must not count, because no
-   * backup learns of its position, and an idle one would never take a checkpoint beyond it.
-   */
-  readonly #proposals: () => ReadonlyArray<Pick<TermState, "logBelow">>
+  readonly #renewals: Renewals
 
-  constructor(
-    state: ReplicaState,
-    followers: BackupProgressTracker,
-    proposals: () => ReadonlyArray<Pick<TermState, "logBelow">>,
-  ) {
-    this.#proposals = proposals
+  constructor(state: ReplicaState, followers: BackupProgressTracker, renewals: Renewals) {
+    this.#renewals = renewals
     this.#state = state
     this.#followers = followers
     this.#sinceMs = state.nowMs
@@ -107,10 +109,10 @@ export class InSyncTracker {
    * the primary can safely drop all other replicas from the in-sync set.
    */
   #holdsAllAcknowledged(inSync: ReadonlyArray<Incarnation>): boolean {
-    const { store, terms, options } = this.#state
+    const { terms, options } = this.#state
     const acknowledgements = terms.acknowledgementsFor(inSync.length)
     const at = (identity: Incarnation): number => durablePositionOf(this.#followers.get(identity))
-    const needed = Math.max(store.committed, terms.current.start)
+    const needed = Math.max(this.#renewals.committed(), terms.current.start)
     const held = { here: needed, primary: options.replica, at }
     return acknowledgedPosition({ inSync, acknowledgements }, held) >= needed
   }
@@ -127,15 +129,15 @@ export class InSyncTracker {
    * them.
    */
   #hasCaughtUp(identity: Incarnation): boolean {
-    const { store, terms, nowMs, rules } = this.#state
+    const { terms, nowMs, rules } = this.#state
     const follower = this.#followers.get(identity)
     return (
       follower?.isAligned === true &&
       !follower.isLeaving &&
       terms.roster.voters.includes(identity.replica) &&
       !terms.isInSync(identity) &&
-      follower.acknowledgedPosition >= Math.max(store.committed, terms.current.start) &&
-      [terms.current, ...this.#proposals()].every(({ logBelow }) => follower.log >= logBelow) &&
+      follower.acknowledgedPosition >= Math.max(this.#renewals.committed(), terms.current.start) &&
+      [terms.current, ...this.#renewals.proposals()].every(({ logBelow }) => follower.log >= logBelow) &&
       nowMs - follower.lastMessageAtMs <= rules.backupTimeoutMs
     )
   }

@@ -63,6 +63,10 @@ export class Lease {
    */
   #stride = HORIZON_MIN
   #lastAtRenewal: number
+  /** The last record that enough replicas have persisted. Renewals declare it committed. */
+  #replicated = 0
+  /** The last record at the latest admission to the in-sync set. No disk that a member used before has a later one. */
+  #lastAtAdmission: number
   /** Time at which this replica became the primary. */
   readonly #sinceMs: number
   /**
@@ -88,8 +92,11 @@ export class Lease {
     this.#state = state
     this.#followers = followers
     this.#term = state.terms.current.term
-    this.#inSync = new InSyncTracker(state, followers, () => this.#proposals)
-    this.#lastAtRenewal = state.store.history.last
+    this.#inSync = new InSyncTracker(state, followers, {
+      proposals: () => this.#proposals,
+      committed: () => this.#committed,
+    })
+    this.#lastAtRenewal = this.#lastAtAdmission = state.store.history.last
     this.#sinceMs = state.nowMs
   }
 
@@ -142,13 +149,13 @@ export class Lease {
   }
 
   /**
-   * Returns the highest record position that the primary may acknowledge to clients. Four limits apply.
+   * Returns the highest record position that the primary may acknowledge to clients. Five limits apply.
    *
    * First, enough members of the current in-sync set must have persisted the record. Second, the primary may
    * have proposed new in-sync sets in lease renewals that it has not yet read back from the log. Those sets
    * may already be in effect, so enough members of each set must have persisted the record too. Third, with
    * asynchronous replication, the position cannot exceed the limit (`horizon`) that the log records.
-   * Fourth, a split record waits until no election can undo it.
+   * Fourth, a split record waits until no election can undo it. Fifth, see `#admissionBound`.
    */
   acknowledged(): number {
     const { store, terms, options, rules } = this.#state
@@ -169,7 +176,8 @@ export class Lease {
     // number
     const shown = { inSync, acknowledgements: Math.max(needed, terms.acknowledgementsFor(inSync.length)) }
     const positions = [shown, ...this.#proposals].map((rule) => acknowledgedPosition(rule, held))
-    return Math.max(store.committed, Math.min(bound, this.#splitBound, ...positions))
+    this.#replicated = Math.max(this.#replicated, Math.min(bound, this.#splitBound, ...positions))
+    return Math.max(store.committed, Math.min(this.#replicated, this.#admissionBound))
   }
 
   /**
@@ -236,16 +244,15 @@ export class Lease {
   }
 
   /**
-   * Sends an extra lease renewal if one is needed. There are two reasons for an extra renewal. With
-   * asynchronous replication, a renewal raises the highest record position that the primary may acknowledge.
-   * During a hand-over, a renewal transfers the primary role. Call this method whenever more records are
-   * written, persisted or acknowledged.
+   * Sends an extra lease renewal if one is needed: to raise the horizon or the `#admissionBound`, or to transfer
+   * the primary role. Call this method whenever more records are written, persisted or acknowledged.
    */
   advance({ isBusy }: { readonly isBusy: boolean }): void {
     const { store, nowMs } = this.#state
     if (store.durable >= store.history.last) this.#stuckSinceMs = undefined
     else this.#stuckSinceMs ??= nowMs
-    if (this.#needsHorizon) this.#renew()
+    const isHeldBack = this.#replicated > this.#admissionBound && this.#proposals.length === 0
+    if (this.#needsHorizon || (isHeldBack && this.isHealthy)) this.#renew()
     if (!isBusy) this.#stepDown()
   }
 
@@ -263,6 +270,19 @@ export class Lease {
       const { isLeaving = false, lastMessageAtMs = this.#sinceMs } = followers.get(voter) ?? {}
       return !isLeaving && nowMs - lastMessageAtMs <= 2 * rules.backupTimeoutMs
     })
+  }
+
+  get #committed(): number {
+    return Math.max(this.#state.store.committed, this.#replicated)
+  }
+
+  /**
+   * A new member may run on another folder than before, and later return to its old disk. An election refuses that
+   * disk only if the log shows a record that it lacks. Until the log does, writes wait for a renewal.
+   */
+  get #admissionBound(): number {
+    const { committed } = this.#state.terms.current
+    return committed > this.#lastAtAdmission ? Infinity : committed
   }
 
   /** The position before the first split record that an election could undo. */
@@ -366,6 +386,7 @@ export class Lease {
     )
     const { last } = store.history
     const inSync = this.#inSync.next()
+    if (inSync.some((member) => !terms.isInSync(member))) this.#lastAtAdmission = last
     const acknowledgements = terms.acknowledgementsFor(inSync.length)
     this.#stride = Math.max(HORIZON_MIN, 4 * (last - this.#lastAtRenewal))
     const horizon = rules.replication === "asynchronous" ? last + this.#stride : last
@@ -382,7 +403,7 @@ export class Lease {
       leaseMs: rules.leaseMs,
       inSync,
       acknowledgements,
-      committed: store.committed,
+      committed: this.#committed,
       horizon,
       successor,
       logBelow,

@@ -87,6 +87,8 @@ export class PrimaryMessaging {
   #uncommittedMessages = 0
   /** The last suspect that was counted or started, until that has ended. */
   #suspect: { readonly run: MessageRun; readonly sinceMs: number } | undefined
+  /** Suspects wait for the backups' first reports, which show whose process has ended. */
+  readonly #suspectsFromMs: number
   /** The monotonic time of the `Wake` input that the shell will send. */
   #wakeAtMs = Number.NEGATIVE_INFINITY
   readonly #recurringTimersOf = (actor: Pick<ActionOrigin, "type" | "key">): ReadonlyArray<string> =>
@@ -105,6 +107,7 @@ export class PrimaryMessaging {
     this.relay = new Relay(outbox, state.options.replica)
     this.#attempts = new HandlerAttempts(outbox, state.identity, host.fateOf)
     this.#mailboxes = new Mailboxes(outbox, host.locks, state.options.definitions, this.#attempts)
+    this.#suspectsFromMs = state.nowMs + state.rules.backupTimeoutMs
     this.#hasInheritedHeld = [...outbox.splits.held()].length > 0
     this.#awaitCommit({ position: state.store.history.last, letters: [], handled: 0 })
   }
@@ -159,7 +162,8 @@ export class PrimaryMessaging {
     const syncRoom = this.#host.isPaused({ isAsync: false }) ? 0 : room
     const asyncRoom = isAsyncPaused ? 0 : Math.min(room, ASYNC_HANDLERS_MAX - this.#asyncHandlers)
     const { nowMs } = this.#state
-    const suspect = nowMs - (this.#suspect?.sinceMs ?? -Infinity) < ALONE_MS_MAX ? 0 : Math.min(asyncRoom, 1)
+    const fromMs = this.#suspect === undefined ? this.#suspectsFromMs : this.#suspect.sinceMs + ALONE_MS_MAX
+    const suspect = nowMs < fromMs ? 0 : Math.min(asyncRoom, 1)
     for (const run of this.#mailboxes.take({ sync: syncRoom, async: asyncRoom, suspect })) {
       if (run.kind === "suspect") this.#suspect = { run, sinceMs: nowMs }
       if (this.#needsCount(run)) this.#count(run)

@@ -6,7 +6,7 @@ import { Cluster } from "../../harness/cluster.ts"
 const [r0, r1, r2] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2")]
 
 /** Returns a group whose primary is r0, and whose counter is 5. */
-function startGroup(replication: "asynchronous" | "semi-synchronous"): Cluster {
+function startGroup(replication: "asynchronous" | "semi-synchronous" | "synchronous"): Cluster {
   const group = new Cluster(primaryBackup({ replication }), { checkpointEveryBatches: 1000 })
   group.advance(1000)
   group.call("add", "a", 5)
@@ -115,3 +115,64 @@ it("sets nothing aside for a record that was never acknowledged", () => {
   group.advance(2000)
   expect([group.term(r0)?.truncated, group.seen.setAside]).toEqual([1, []])
 })
+
+describe.each(["synchronous", "semi-synchronous", "asynchronous"] as const)(
+  "a %s group whose old disks return together",
+  (replication) => {
+    /** Moves one replica after the other to an empty folder. Returns a function that swaps all folders at once. */
+    function moveAll(group: Cluster, beforePrimaryMoves?: () => void): () => void {
+      const others = new Map(group.names.map((name) => [name, group.node(name).disk]))
+      for (const name of [r2, r1, r0]) {
+        if (name === r0) beforePrimaryMoves?.()
+        unmount(group, name)
+        group.network.isLost = () => false
+        group.advance(6000)
+      }
+      return () => {
+        for (const name of group.names) group.stop(name)
+        for (const [name, disk] of others) {
+          others.set(name, group.node(name).disk)
+          group.node(name).disk = disk
+          group.restart(name)
+        }
+        group.advance(8000)
+        group.renewClient()
+      }
+    }
+
+    /** Returns who is ready on the old disks, and what is read once the later folders are back. */
+    function swapTwice(group: Cluster, swap: () => void): unknown {
+      swap()
+      const ready = group.names.filter((name) => group.replica(name).status.caughtUp)
+      swap()
+      return [ready, read(group)]
+    }
+
+    it("waits for a write that was acknowledged just before they did", () => {
+      const group = startGroup(replication)
+      const swap = moveAll(group)
+      const write = group.call("add", "a", 1)
+      while (write.outcome === undefined) group.advance(1)
+      expect(swapTwice(group, swap)).toMatchObject([[], { outcome: { value: 6 } }])
+    })
+
+    it("waits, although an old disk has as many records that were never committed", () => {
+      const group = startGroup(replication)
+      const swap = moveAll(group, () => {
+        group.network.isLost = () => true
+        group.call("add", "a", 100)
+      })
+      group.call("add", "a", 1)
+      group.advance(1000)
+      group.start(group.primary ?? r0)
+      group.advance(6000)
+      expect(swapTwice(group, swap)).toMatchObject([[], { outcome: { value: 6 } }])
+    })
+
+    it("serves if nothing was written meanwhile", () => {
+      const group = startGroup(replication)
+      moveAll(group)()
+      expect(read(group)).toEqual(FIVE)
+    })
+  },
+)
