@@ -203,7 +203,7 @@ describe("a signed project with a group of each mode", { timeout: 600_000 }, () 
     const refused = await bank.project.run("restore", "--from-replicas")
     expect(refused).toMatchObject({ code: 3, stderr: expect.stringContaining("--accept-loss") })
     expect(refused.stdout).toMatch(/^bank\/0: keeps the checkpoint of .* Calls after .* are lost\.$/m)
-    expect(refused.stdout).toMatch(/^sites\/0: keeps everything .* No acknowledged write is lost, unless /m)
+    expect(refused.stdout).toMatch(/^sites\/0: keeps everything .* No acknowledged write is lost\.$/m)
     // The replicas wait now, and tell a desk that has no record.
     rmSync(bank.project.path("keys/groups.json"))
     expect(await bank.project.run("apply")).toMatchObject({
@@ -255,10 +255,14 @@ describe("a signed project with a group of each mode", { timeout: 600_000 }, () 
     await expect.poll(status, POLL).toMatch(/r2 is waiting: its disk[^]*r2 is waiting: The replica's disk/)
     await loseDisks(SERVERS)
     bank.supervisor.start(...SERVERS, "replica-r0", "replica-r1")
-    for (const [group, doubted] of Object.entries({ primary: "r2", sites: "r1, r2" }))
+    const doubts = {
+      primary: "not confirmed the folders of r0, r1, r2",
+      sites: "Writes that only r1, r2 held are lost",
+    }
+    for (const [group, doubt] of Object.entries(doubts))
       expect.soft(await bank.project.run("restore", "--from-replicas", "--group", group)).toMatchObject({
         code: 3,
-        stdout: expect.stringContaining(`Writes that only ${doubted} held are lost`),
+        stdout: expect.stringContaining(doubt),
       })
   })
 })

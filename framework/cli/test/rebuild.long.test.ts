@@ -1,5 +1,4 @@
 import { renameSync, rmSync } from "node:fs"
-import { setTimeout as sleep } from "node:timers/promises"
 import { expect, it } from "vitest"
 import { counter, Deployed } from "./deployed.ts"
 import { writeManifest } from "./supervisor.ts"
@@ -8,9 +7,11 @@ const SERVERS = ["server-n0", "server-n1", "server-n2"]
 const REPLICAS = ["replica-r0", "replica-r1"]
 const POLL = { timeout: 60_000, interval: 200 }
 
-/** Starts a synchronous group whose counter is 1, and whose other partition has never had a write. */
-async function deploy(): Promise<Deployed> {
-  const bank = new Deployed(counter({ mode: 'primaryBackup({ replication: "synchronous", replicas: 2 })' }))
+const SYNCHRONOUS = 'primaryBackup({ replication: "synchronous", replicas: 2 })'
+
+/** Starts a group whose counter is 1, and whose other partition has never had a write. */
+async function deploy(mode = SYNCHRONOUS): Promise<Deployed> {
+  const bank = new Deployed(counter({ mode }))
   const { replicas } = await writeManifest(bank.project)
   await bank.render({ replicas: replicas.slice(0, 2), partitions: 2 })
   bank.supervisor.start()
@@ -21,9 +22,7 @@ async function deploy(): Promise<Deployed> {
 
 async function add(bank: Deployed): Promise<number> {
   await using caller = await bank.caller()
-  const count = await caller.add("a")
-  await sleep(1500) // for a renewal
-  return count
+  return await caller.add("a")
 }
 
 const dataOf = (bank: Deployed, unit: string) => bank.project.path(`data/bank/${unit}`)
@@ -42,37 +41,63 @@ function remount(folder: string): void {
   renameSync(`${folder}.disk`, folder)
 }
 
-/** Waits until the replicas miss their writes. Then loses the log, and tries a rebuild. */
-async function rebuild(bank: Deployed) {
-  await expect.poll(async () => (await bank.project.run("status")).stdout, POLL).toContain("mounted")
-  await restart(bank, SERVERS, erase)
-  await restart(bank, REPLICAS, () => undefined)
-  return await bank.project.run("restore", "--from-replicas")
+/** Moves one replica after the other to a temporary folder, and counts there. */
+async function unmountInTurn(bank: Deployed): Promise<void> {
+  for (const unit of REPLICAS) {
+    await restart(bank, [unit], unmount)
+    await bank.succeed("apply")
+    await add(bank)
+  }
 }
 
+async function waitForDisks(bank: Deployed): Promise<void> {
+  await expect.poll(async () => (await bank.project.run("status")).stdout, POLL).toContain("mounted")
+}
+
+const rebuild = (bank: Deployed) => bank.project.run("restore", "--from-replicas")
 const REFUSED = {
   code: 3,
-  stdout: expect.stringContaining("Writes that only r0, r1 held are lost"),
+  stdout: expect.stringContaining("has not confirmed the folders of r0, r1"),
   stderr: expect.stringContaining("--accept-loss"),
 }
 
-it("does not rebuild from empty folders without consent, but from the disks", async () => {
+it("rebuilds from replicas that still run without asking", async () => {
+  await using bank = await deploy()
+  await restart(bank, SERVERS, erase)
+  expect(await bank.succeed("restore", "--from-replicas")).toContain("No acknowledged write is lost.")
+  await bank.succeed("apply")
+  expect(await add(bank)).toBe(2)
+}, 300_000)
+
+it("does not rebuild from empty folders without consent, and loses nothing once the disks are back", async () => {
   await using bank = await deploy()
   await restart(bank, REPLICAS, unmount)
+  await waitForDisks(bank)
+  await restart(bank, SERVERS, erase)
   expect(await rebuild(bank)).toMatchObject(REFUSED)
   await restart(bank, REPLICAS, remount)
-  await bank.succeed("restore", "--from-replicas")
+  await bank.succeed("restore", "--from-replicas", "--accept-loss")
   await bank.succeed("apply")
   expect(await add(bank)).toBe(2)
 }, 300_000)
 
 it("does not rebuild from outdated disks without consent", async () => {
   await using bank = await deploy()
-  for (const unit of REPLICAS) {
-    await restart(bank, [unit], unmount)
-    await bank.succeed("apply")
-    await add(bank)
-  }
+  await unmountInTurn(bank)
   await restart(bank, REPLICAS, remount)
+  await waitForDisks(bank)
+  await restart(bank, SERVERS, erase)
   expect(await rebuild(bank)).toMatchObject(REFUSED)
 }, 300_000)
+
+it.each([SYNCHRONOUS, "multiMaster({ replicas: 2, conflicts: lastWriteWins() })"])(
+  "does not rebuild without consent from older disks that return after the loss of the log: %s",
+  async (mode) => {
+    await using bank = await deploy(mode)
+    await unmountInTurn(bank)
+    await restart(bank, SERVERS, erase)
+    await restart(bank, REPLICAS, remount)
+    expect(await rebuild(bank)).toMatchObject(REFUSED)
+  },
+  300_000,
+)

@@ -37,29 +37,28 @@ export async function chooseRemains(
   )
   if (access.mode.traits.decides === "votes") return await agreedOf(access, held, offers)
   const isPrimaryBackup = access.mode.traits.decides === "primary"
-  // A replica that has started but never stored a write has files without a log id. Its obstacle tells whether
-  // it has missed any. A backup of version 0.2.0 cannot tell, but should have had the primary's writes.
-  const mayBeEmpty = !isPrimaryBackup || current.size === 0
-  const isComplete = (name: string): boolean => {
+  const missing = voters.filter((name) => {
     const offer = offers.get(name)
-    return (
-      offer !== undefined &&
-      offer.obstacle === undefined &&
-      (current.has(name) || (mayBeEmpty && offer.logId === ""))
-    )
-  }
-  const missing = voters.filter((name) => !isComplete(name))
+    // A replica that has never stored a write has files without a log id.
+    return offer === undefined || offer.obstacle !== undefined || !(current.has(name) || offer.logId === "")
+  })
+  const unconfirmed = voters.filter(
+    (name) => !missing.includes(name) && offers.get(name)?.isConfirmed !== true,
+  )
   const newest = [...Map.groupBy(held, ({ replica }) => replica).values()].flatMap((all) => all.slice(-1))
   const chosen = isPrimaryBackup ? await furthestOf(access, newest) : newest
   const names = chosen.map(({ replica }) => replica).join(", ")
   const kept =
     chosen.length === 0 ? "no replica holds a write." : `keeps everything on the disks of ${names}.`
   // A degraded primary may have acknowledged a write alone.
-  const mayLose = missing.length >= (isPrimaryBackup ? 1 : access.mode.holders)
-  const lost = mayLose
-    ? `Writes that only ${missing.join(", ")} held are lost.`
-    : "No acknowledged write is lost, unless it is on a disk that a replica no longer uses."
-  return { held: chosen, summary: `${kept} ${lost}`, mayLose }
+  const mayLose = missing.length + unconfirmed.length >= (isPrimaryBackup ? 1 : access.mode.holders)
+  if (!mayLose) return { held: chosen, summary: `${kept} No acknowledged write is lost.`, mayLose }
+  const losses = [
+    missing.length > 0 && `Writes that only ${missing.join(", ")} held are lost.`,
+    unconfirmed.length > 0 &&
+      `The log has not confirmed the folders of ${unconfirmed.join(", ")} since their last start: writes in a folder that was used later, as while a volume was not mounted, are lost.`,
+  ]
+  return { held: chosen, summary: [kept, ...losses.filter(Boolean)].join(" "), mayLose }
 }
 
 /**

@@ -23,7 +23,7 @@ import {
 import { classShapeOf } from "../classes/class-shape.ts"
 import { OFFER } from "../control/questions.ts"
 import { serve } from "../control/serve.ts"
-import { CatchUpMarker } from "../storage/catch-up-marker.ts"
+import { FolderConfirmation } from "../storage/folder-confirmation.ts"
 import { isGenerationPending } from "../storage/disk-generation.ts"
 import { LogExecutionHistory } from "../storage/executed-logs.ts"
 import { readJournal } from "../storage/journal-reader.ts"
@@ -86,7 +86,7 @@ function storedPartitionsOf(
 
 /** One partition's files, served to operators as checkpoints. */
 class StoredPartition {
-  readonly offer: Pick<Offer, "logId" | "checkpoints" | "executed" | "obstacle">
+  readonly offer: Pick<Offer, "logId" | "checkpoints" | "executed" | "obstacle" | "isConfirmed">
   readonly #transfers: CheckpointTransfers
 
   constructor(connection: Connection, place: ReplicaLocation, { actors, dataDir = "" }: WaitingReplica) {
@@ -116,6 +116,7 @@ class StoredPartition {
       logId,
       checkpoints: (changes === undefined ? kept : [changes]).map(offeredCheckpointOf),
       executed: new LogExecutionHistory(dataDir, { ...place, logId }).protocolOptions().before?.seq ?? 0,
+      isConfirmed: new FolderConfirmation(dataDir, place).isValid,
       ...(obstacle !== undefined && { obstacle }),
     }
     const overlay = changes && withChanges(changes, kept.at(-1)?.seq ?? 0)
@@ -196,7 +197,6 @@ function withChanges(
 
 /** Returns what the marker files say against the partition's data. */
 function doubtAbout(dataDir: string, of: ReplicaLocation & { readonly logId: string }): string | undefined {
-  if (new CatchUpMarker(dataDir, of).isSet) return "had not caught up since its last start"
   // A folder without a write does not name its log, so a marker of any log counts.
   const markers = readdirSync(dataDir).filter((name) => name.startsWith(`${fileStemOf(of)}.disk.${of.logId}`))
   if (markers.some((name) => /\.lost[^.]*$/.test(name))) return "was recovering from a lost disk"

@@ -178,7 +178,9 @@ export class ReplicaHost {
       const saved = this.#failed ? undefined : this.#erasures?.tick(this.#protocol.status)
       if (saved !== undefined) this.#log?.append(saved)
       this.#parts.executedLogs?.recordProgress(this, performance.now())
-      this.#parts.catchUp?.update(this.#protocol)
+      this.#parts.confirmation?.confirmIf(
+        () => this.#disk?.isCompared ?? this.#protocol.status.term?.hasCopiedRecords === true,
+      )
     }, tickMs)
     const requestSubject = clientRequestSubject(place.group, place.partition, place.replica)
     const requests = connection.subscribe(requestSubject, (_, bytes) => {
@@ -598,7 +600,7 @@ export class ReplicaHost {
     // Write the markers first. After a crash midway, the replica must not restart as a voter with an empty
     // state.
     this.#disk?.markLost()
-    this.#parts.catchUp?.set()
+    this.#parts.confirmation?.revoke()
     this.#parts.checkpoints?.setProbation("open")
     this.#parts.journal?.reset()
     const evidence = this.#parts.checkpoints?.putAside(report.applied)

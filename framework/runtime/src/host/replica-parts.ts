@@ -38,7 +38,7 @@ import { ReplicaCheckpoints } from "./checkpoints.ts"
 import { EffectRunner } from "../effects/effect-runner.ts"
 import type { ClassShapeHistory } from "../group/shape-history.ts"
 import { ReplicaInspection } from "../inspection/replica-inspection.ts"
-import { CatchUpMarker } from "../storage/catch-up-marker.ts"
+import { FolderConfirmation } from "../storage/folder-confirmation.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "../reports/host-event.ts"
 import type { GroupHostOptions } from "./group-plan.ts"
@@ -131,8 +131,8 @@ export class ReplicaComponents {
   readonly limiter: ExecutorRateLimiter | undefined
   /** Records which logs this replica has executed. Undefined without a `dataDir`. */
   readonly executedLogs: LogExecutionHistory | undefined
-  /** Undefined without a `dataDir`, and in modes without a primary. */
-  readonly catchUp: CatchUpMarker | undefined
+  /** Undefined without a `dataDir`, and for a state machine, whose rebuild always needs consent. */
+  readonly confirmation: FolderConfirmation | undefined
   /**
    * A placeholder that takes the place of the replica protocol and ignores all work. Set only if the log that
    * this replica executed earlier is missing from the NATS servers.
@@ -182,8 +182,8 @@ export class ReplicaComponents {
           onCut: (cut) => onEvent({ event: "journal-cut", partition, ...cut }),
         },
       )
-    if (mode.traits.decides === "primary" && dataDir !== undefined)
-      this.catchUp = new CatchUpMarker(dataDir, place)
+    if (uses.has("journal") && dataDir !== undefined)
+      this.confirmation = new FolderConfirmation(dataDir, place)
     this.watch = this.#createWatch(dataDir, listener)
     if (mode.traits.executes !== "all") {
       if (setup.group.authority !== undefined) this.limiter = new ExecutorRateLimiter(setup.connection, place)
@@ -212,7 +212,7 @@ export class ReplicaComponents {
    */
   createFirstProtocol(): { readonly protocol: ReplicaProtocol; readonly isRestored: boolean } {
     try {
-      this.catchUp?.set()
+      this.confirmation?.revoke()
       const seeded = this.#setup.seed && { restore: this.#setup.seed }
       const restored = this.checkpoints?.restore((beginning) => this.createProtocol(seeded ?? beginning))
       return { protocol: restored ?? this.createProtocol(seeded ?? {}), isRestored: restored !== undefined }

@@ -36,6 +36,8 @@ export interface Offer {
   readonly executed?: number
   /** Why the checkpoints may lack acknowledged writes, as the predicate of a sentence. */
   readonly obstacle?: string
+  /** True if this process ran on the files while the log existed, and the log showed that they are its latest. */
+  readonly isConfirmed?: boolean
   /** True if the replica's release answers `Compact`. */
   readonly compacts?: boolean
   /** After `Compact`, why deleted data may remain. Each reason is the predicate of a sentence. */

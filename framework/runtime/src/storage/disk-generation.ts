@@ -21,6 +21,7 @@ export class DiskGeneration {
   #number = 1
   /** True until this directory has added its own start marker. */
   #isPending = false
+  #isCompared = false
   #claiming: Promise<void> | undefined
 
   constructor(connection: Connection, of: Location) {
@@ -37,6 +38,11 @@ export class DiskGeneration {
     return this.#isPending
   }
 
+  /** Whether this process knows the number of markers in the log. */
+  get isCompared(): boolean {
+    return this.#isCompared
+  }
+
   /**
    * Resolves with the generation of a later directory, or with undefined if there is none. Waits for as long as the
    * log is unavailable. Also records the replica's start, in case an earlier version of Lockstep did not.
@@ -45,7 +51,9 @@ export class DiskGeneration {
     while (!this.#connection.nats.isClosed())
       try {
         const { markers } = await recordReplicaStart(this.#connection, this.#of)
-        return markers > this.#number ? markers : undefined
+        if (markers > this.#number) return markers
+        this.#isCompared = true
+        break
       } catch (cause) {
         if (!(cause instanceof LogUnavailable) || cause.isRefused) break
       }
@@ -60,6 +68,7 @@ export class DiskGeneration {
   }
 
   set(number: number, { isPending }: { readonly isPending: boolean }): void {
+    this.#isCompared = true
     if (this.#file === undefined || (number === this.#number && isPending === this.#isPending)) return
     mkdirSync(dirname(this.#file), { recursive: true })
     replaceFileAtomically(this.#file, `${number}${isPending ? PENDING : ""}\n`)

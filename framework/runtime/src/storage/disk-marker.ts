@@ -125,6 +125,11 @@ export class DiskLossMarker {
     return this.#state !== "empty" && this.#state !== "intact"
   }
 
+  /** Whether the marker reflects what the log says about later disks. */
+  get isCompared(): boolean {
+    return this.#generation.isCompared
+  }
+
   get acceptsDataLoss(): boolean {
     return this.#disk.acceptedLosses.some((id) => id === this.#lossId)
   }
