@@ -20,7 +20,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
     find: "if (this.version.covers(theirs)) return this",
     replace:
       "if (this.version.covers(theirs)) return update[0] === RowUpdateKind.Row ? new Row(Buffer.from(update)) : this",
-    seed: 0,
+    seed: 17,
     seedsMax: 1500,
     mode: "leaderless",
   },
@@ -30,7 +30,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
     file: "replication/src/modes/leaderless/replica-state.ts",
     find: "WriterId(this.replica, this.incarnation)",
     replace: 'WriterId("any", "00000000")',
-    seed: 0,
+    seed: 5,
     seedsMax: 1500,
     mode: "leaderless",
   },

@@ -57,7 +57,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "this.#facts.position <= this.#state.store.committed",
     replace: "true",
     mode,
-    seed: 2,
+    seed: 5,
     seedsMax: 1000,
   },
   {
@@ -67,7 +67,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "if (sync.size + async.size === 0) this",
     replace: "this",
     mode,
-    seed: 1,
+    seed: 35,
     seedsMax: 1000,
   },
   {
@@ -97,7 +97,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: " || ownership.storesForeignActors",
     replace: "",
     mode,
-    seed: 1,
+    seed: 4,
     seedsMax: 1000,
   },
   {
@@ -117,7 +117,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: " || this.#hasInheritedHeld",
     replace: "",
     mode,
-    seed: 59,
+    seed: 78,
     seedsMax: 1000,
   },
   {
@@ -138,7 +138,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     replace:
       "    const partition = this.#sentTo.get(command.id)\n    this.#map = this.#connect()\n    if (partition !== this.#map.partitionOf(command)) return this.invoke(command, settle)\n",
     mode: "primary-backup-splits",
-    seed: 15,
+    seed: 203,
     seedsMax: 500,
   },
 ]
