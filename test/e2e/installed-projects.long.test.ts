@@ -39,7 +39,7 @@ describe("a new project", () => {
       writeFileSync(file, onFreePorts(readFileSync(file, "utf8")))
     await using running = start(project, dev)
     await expect.poll(running.output, { timeout: 120_000 }).toContain("Ready in")
-    expect(await shell(project, call)).toMatch(/\n1\n$/)
+    expect(await shell(project, call)).toMatch(/(^|\n)1\n$/) // npm may print a banner
     expect(JSON.parse(await shell(project, `${onFreePorts(curl)} --noproxy '*'`))).toBe(6)
   })
 })

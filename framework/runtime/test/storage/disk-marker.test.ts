@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process"
 import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
@@ -109,6 +110,8 @@ it("starts on an outdated disk while the log is silent, and fails once it answer
   marker.markRecovered()
   await marker.claim()
   process.kill(server.pid, "SIGSTOP")
+  // The server may still answer until the signal has arrived.
+  await expect.poll(() => String(execFileSync("ps", ["-o", "stat=", "-p", `${server.pid}`]))).toContain("T")
   const returned = await start().finally(() => process.kill(server.pid, "SIGCONT"))
   expect(returned.disk).toBe("intact")
   expect(await returned.marker.lateFailure).toContain("may have acknowledged writes from another one")
