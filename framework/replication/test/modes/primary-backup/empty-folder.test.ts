@@ -152,7 +152,7 @@ describe.each(["synchronous", "semi-synchronous", "asynchronous"] as const)(
       const group = startGroup(replication)
       const swap = moveAll(group)
       const write = group.call("add", "a", 1)
-      while (write.outcome === undefined) group.advance(1)
+      for (let tick = 0; tick < 200 && write.outcome === undefined; tick++) group.advance(1)
       expect(swapTwice(group, swap)).toMatchObject([[], { outcome: { value: 6 } }])
     })
 
