@@ -80,7 +80,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     bug: "after a crash, the clock restarts from the last checkpoint although later timestamps were issued",
     file: "replication/src/modes/multi-master/store.ts",
     find: "this.durable.merge(this.applied)",
-    replace: "this.durable.merge(this.applied); this.#ms = snapshot?.ms ?? 0",
+    replace: "this.durable.merge(this.applied); this.#loadedMs = [snapshot?.ms ?? 0]",
     seed: 435,
     seedsMax: 1000,
     mode: "multi-master",

@@ -90,7 +90,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     file: TERMS,
     find: "isLossy ? 1 : Math.max(1, inSync.length - acknowledgements)",
     replace: "1",
-    seed: 1217,
+    seed: 1709,
     seedsMax: 1500,
     mode: "primary-backup",
   },
