@@ -42,7 +42,9 @@ it("a restore of one group never leaves a link from before a split", async () =>
   expect(stderr).toContain("it was interrupted. The group is as it was.")
 
   await succeed("restore early.backup --group shop --replace")
-  await succeed("call Payroll march pay --manifest lockstep.yaml")
+  // The replica restarts after the restore. Until then, the call is not sent.
+  const pay = () => bank.project.run("call", "Payroll", "march", "pay", "--manifest=lockstep.yaml")
+  await expect.poll(pay, { timeout: 60_000 }).toMatchObject({ code: 0 })
   const total = () =>
     bank.succeed("sql", "--manifest=lockstep.yaml", "--csv", "select count(*), sum(cents) from Account")
   await expect.poll(total, { timeout: 60_000 }).toContain("20,2000")
