@@ -85,8 +85,8 @@ describe("state machine metrics", () => {
     await using run = await measured(voted, AggregationTemporality.CUMULATIVE, 1)
     await run.wallet.deposit(1n)
     const points = await run.meters.collect()
-    // Metrics of the other modes.
-    const ofOthers = (name: string): boolean => /^lockstep\.(reign|peer|quorum|messaging)\./.test(name)
+    // Metrics of the other modes, and of slow machines.
+    const ofOthers = (name: string): boolean => /^lockstep\.(reign|peer|quorum|messaging|slow)\./.test(name)
     await expect
       .poll(() => names(run.meters), soon)
       .toEqual(new Set(all.map(({ name }) => name).filter((name) => !ofOthers(name))))
