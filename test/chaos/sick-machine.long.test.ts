@@ -45,7 +45,9 @@ async function start(source = ACTORS) {
 }
 
 describe("one sick machine", { timeout: 180_000 }, () => {
-  it("loses the log's leadership if its disk is slow, and doctor names it", async ({ skip }) => {
+  it("loses the log's leadership if its disk is slow, is named by doctor, and hinders no backup", async ({
+    skip,
+  }) => {
     skip(obstacleTo("slow-disk") !== undefined, obstacleTo("slow-disk"))
     await using group = await start()
     using _ = await group.afflict(0, "slow-disk")
@@ -54,6 +56,7 @@ describe("one sick machine", { timeout: 180_000 }, () => {
     expect((await group.project.run("doctor")).stdout).toMatch(
       /warning slow machines\n +.*server n0 on localhost is slow/,
     )
+    expect(await group.project.run("backup", "bank.backup")).toMatchObject({ code: 0 })
     expect([group.outcomes(), group.moves().length]).toEqual([[1], 1])
   })
 
