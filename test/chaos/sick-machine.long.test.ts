@@ -51,7 +51,7 @@ describe("one sick machine", { timeout: 180_000 }, () => {
     skip(obstacleTo("slow-disk") !== undefined, obstacleTo("slow-disk"))
     await using group = await start()
     using _ = await group.afflict(0, "slow-disk")
-    await expect.poll(group.moves, POLL).toEqual([expect.stringContaining("server n0 is slow")])
+    await expect.poll(group.moves, POLL).toEqual([expect.stringContaining("the disk of server n0 is slow")])
     await expect.poll(group.isWell, POLL).toBe(true)
     expect((await group.project.run("doctor")).stdout).toMatch(
       /warning slow machines\n +.*server n0 on localhost is slow/,
@@ -70,7 +70,7 @@ describe("one sick machine", { timeout: 180_000 }, () => {
     )
     await expect
       .poll(group.moves, POLL)
-      .toEqual([expect.stringContaining("server n0 is slow, with delays of")])
+      .toEqual([expect.stringMatching(/Reason: server n0 is slow, .* from its processor/)])
     await expect.poll(group.isWell, POLL).toBe(true)
     expect(group.outcomes()).toEqual([1])
   })

@@ -122,6 +122,7 @@ export class ServerWatch {
     this.#compare(new Map(), comparedMs)
     for (let count = 1; this.#examined !== undefined; count++) {
       const before = this.#led.get(this.#examined)
+      void this.#greetSuspects()
       // Only a leader that is late needs an alternative.
       const timer = setTimeout(() => {
         for (const { server } of before?.state?.followers ?? []) void this.#timeReport(server)
@@ -155,21 +156,19 @@ export class ServerWatch {
   }
 
   #compare(comparisons: ReadonlyMap<string, LatencyComparison>, nowMs: number): void {
-    for (const name of new Set([...comparisons.keys(), ...this.#servers.keys()])) {
-      const [server, comparison = NO_DELAY] = [this.#serverOf(name), comparisons.get(name)]
-      server.compare(comparison, nowMs)
-      if (isClearlySlower(comparison) && !server.isSlow) void this.#findPart(name)
-    }
+    for (const name of new Set([...comparisons.keys(), ...this.#servers.keys()]))
+      this.#serverOf(name).compare(comparisons.get(name) ?? NO_DELAY, nowMs)
   }
 
-  /** A server that greets quickly has its processor. */
-  async #findPart(name: string): Promise<void> {
-    const [comparison, server] = [
-      compareGreetings(await this.#connection.timeGreetings(), name),
-      this.#serverOf(name),
-    ]
-    if (comparison !== undefined && server.part !== "process")
-      server.part = isClearlySlower(comparison) ? "process" : "disk"
+  /** Must not follow a server's answer at once, because a starved server is running just then. */
+  async #greetSuspects(): Promise<void> {
+    const suspects = [...this.#servers].filter(([, { detector, isSlow }]) => detector.isSuspect && !isSlow)
+    if (suspects.length === 0) return
+    const times = await this.#connection.timeGreetings()
+    for (const [name, server] of suspects) {
+      const comparison = compareGreetings(times, name)
+      if (comparison !== undefined) server.noteGreeting(comparison)
+    }
   }
 
   /** Only a leader describes a single stream, so a follower is asked for its report on all of them. */
@@ -205,10 +204,11 @@ const NO_DELAY: LatencyComparison = { latencyMs: 0, alternativeMs: 0 }
 
 class WatchedServer {
   readonly detector = new SlownessDetector()
-  part: SlowServer["part"]
   latencyMs = 0
   slowSinceMs = 0
   #slowUntilMs = 0
+  /** The number of late greetings less that of quick ones. Undefined before the first. */
+  #lateGreetings: number | undefined
   #peak = { delayMs: 0, atMs: 0 }
   #askedMs = 0
   /** Undefined while the report is outstanding. */
@@ -218,9 +218,19 @@ class WatchedServer {
     return this.detector.isSlow || performance.now() < this.#slowUntilMs
   }
 
+  /** A server that usually greets quickly has its processor. */
+  get part(): SlowServer["part"] {
+    if (this.#lateGreetings === undefined) return undefined
+    return this.#lateGreetings < 0 ? "disk" : "process"
+  }
+
+  noteGreeting(comparison: LatencyComparison): void {
+    this.#lateGreetings = (this.#lateGreetings ?? 0) + (isClearlySlower(comparison) ? 1 : -1)
+  }
+
   compare(comparison: LatencyComparison, nowMs: number): void {
     if (!this.isSlow) this.slowSinceMs = nowMs
-    if (!this.isSlow && !this.detector.isSuspect) this.part = undefined
+    if (!this.isSlow && !this.detector.isSuspect) this.#lateGreetings = undefined
     this.detector.compare(comparison, nowMs)
     if (!isClearlySlower(comparison)) return
     this.latencyMs = Math.round(comparison.latencyMs)
