@@ -56,6 +56,12 @@ const MERGED = [
 type Type = new () => { add(): number }
 
 async function add(group: HostGroup, type: Type): Promise<number> {
+  // A multiMaster replica that is ready may still be fetching a write from one that has started later.
+  if (type === MERGED[0]?.type)
+    await vi.waitUntil(
+      () => new Set(group.hosts.map(({ status }) => status[0]?.stateDigest())).size === 1,
+      30_000,
+    )
   await using client = await group.connect()
   return await client.actor(type, "t").add()
 }
