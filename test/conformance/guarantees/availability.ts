@@ -13,9 +13,13 @@ export function staysAvailable(bank: Bank, it: Register): void {
       return balances.reduce((sum, each) => sum + each)
     }
     const stop = new AbortController()
-    const load = async (key: string): Promise<number> => {
+    const waiting = new Set<number>()
+    const load = async (key: string, caller: number): Promise<number> => {
       let answered = 0
-      for (; !stop.signal.aborted; answered++) await bank.wallet(key).deposit(1n)
+      for (; !stop.signal.aborted; answered++) {
+        await bank.wallet(key).deposit(1n)
+        waiting.delete(caller)
+      }
       return answered
     }
     const callers = Promise.all(keys.map(load))
@@ -25,6 +29,9 @@ export function staysAvailable(bank: Bank, it: Register): void {
       const before = await balance()
       await expect.poll(balance, { timeout: bank.timeoutMs }).toBeGreaterThan(before + 20n)
       await bank.bringBack(name)
+      // A call that spans two stops has met two faults, and may end with an unknown outcome.
+      for (const caller of keys.keys()) waiting.add(caller)
+      await expect.poll(() => [...waiting], { timeout: bank.timeoutMs }).toEqual([])
     }
     stop.abort()
     const answered = (await callers).reduce((sum, each) => sum + each, 0)
