@@ -1,5 +1,6 @@
 import { execSync } from "node:child_process"
-import { Command, Query, Replicated } from "lockstep"
+import { Command, Query, Replicated, type Steps, Workflow, type WorkflowContext } from "lockstep"
+import { z } from "zod"
 import { LONE_MODES, MISTAKES } from "../conformance/buggy.ts"
 
 const { pid } = process
@@ -7,16 +8,22 @@ const { pid } = process
 function make(mistake: string): void {
   // Unlike a huge allocation, this ends the process before the watchdog looks on any machine.
   if (mistake === "aborts") execSync(`kill -KILL ${pid}`)
+  if (mistake === "loops") MISTAKES.loops()
   if (mistake === "loopsLater") void Promise.resolve().then(() => MISTAKES.loops())
 }
 
-@Replicated({ name: "Voted", version: 1, mode: LONE_MODES.stateMachine })
+@Replicated({ name: "Voted", version: 1, mode: LONE_MODES.stateMachine, messaging: true })
 export class Voted {
   count = 0
 
   @Query()
   loops(): void {
     MISTAKES.loops()
+  }
+
+  @Workflow()
+  *charge(mistake: string, context: WorkflowContext): Steps<string> {
+    return yield* context.run("charge", () => (make(mistake), "charged"), { attempts: 2, backoff: 1 })
   }
 
   @Command()
@@ -30,6 +37,10 @@ export class Voted {
 export class Unvoted {
   count = 0
   tree: object = {}
+
+  /** A caller applies the schema too, and must not make the mistake itself. */
+  @Command({ args: [z.string().refine((mistake) => ("IS_VOTED" in process.env && make(mistake), true))] })
+  check(_mistake: string): void {}
 
   /** Stores 40 objects that stand for a trillion. */
   @Command()

@@ -1,6 +1,9 @@
 import { execFile } from "node:child_process"
 import { join } from "node:path"
+import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
+import { openConnection } from "@lockstep/nats"
+import { collectGroupStatus, describeQuarantines } from "@lockstep/operator/readers"
 import { describe, it } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"
 import { PACKAGE } from "../package.ts"
@@ -8,14 +11,14 @@ import { Unvoted, Voted } from "./fatal-actors.ts"
 
 const SOON = { timeout: 60_000, interval: 25 }
 
-async function startSupervised(isVoted: boolean) {
+async function startSupervised(isVoted: boolean, createPartitions = 1) {
   const stack = new AsyncDisposableStack()
   const group = stack.use(
     await ProcessGroup.start({
       module: new URL("fatal-actors.ts", import.meta.url),
       names: ["r0"],
       disks: true,
-      settings: { watchdogCpuMsMax: 300 },
+      settings: { watchdogCpuMsMax: 300, createPartitions },
       env: { IS_VOTED: String(isVoted) },
     }),
   )
@@ -26,15 +29,20 @@ async function startSupervised(isVoted: boolean) {
     clearInterval,
   )
   const events = (event: string) => replica.log.filter((line) => line.event === event)
-  const skip = () =>
+  const cli = (...args: ReadonlyArray<string>) =>
     promisify(execFile)(process.execPath, [
       join(PACKAGE, "dist/cli.js"),
-      "skip",
-      "--accept-risk",
+      ...args,
       "--servers",
       group.servers.join(),
     ])
-  return { client, events, skip, [Symbol.asyncDispose]: () => stack.disposeAsync() }
+  const skip = () => cli("skip", "--accept-risk")
+  const quarantines = async () => {
+    await using connection = await openConnection({ servers: group.servers, name: "operator" })
+    const survey = await collectGroupStatus(connection, { group: "main", patienceMs: 4000 })
+    return JSON.stringify(describeQuarantines(survey))
+  }
+  return { client, events, cli, skip, quarantines, [Symbol.asyncDispose]: () => stack.disposeAsync() }
 }
 
 describe.concurrent("one call among many in a batch", () => {
@@ -70,6 +78,52 @@ describe.concurrent("one call among many in a batch", () => {
   })
 })
 
+describe("a bug that only one replica runs, in a group of four partitions", () => {
+  const KEYS = Array.from({ length: 8 }, (_, i) => `k${i}`)
+
+  it.for([
+    ["command", "add"],
+    ["schema", "check"],
+  ] as const)("ends the replica twice in a %s", async ([, member], { expect }) => {
+    await using rig = await startSupervised(false, 4)
+    for (const key of KEYS) {
+      const call = () => rig.client.actor(Unvoted, key)[member]("loops")
+      await expect.poll(() => call().catch((error: unknown) => error), SOON).toMatchObject({ code: "Stuck" })
+      expect(rig.events("stuck").length).toBeLessThanOrEqual(2)
+    }
+  })
+
+  it("ends the replica at most three times in work that a large batch leaves behind", async ({ expect }) => {
+    await using rig = await startSupervised(false, 4)
+    const add = (i: number) => rig.client.actor(Unvoted, `k${i}`).add(i === 150 ? "loopsLater" : "")
+    const batch = async () => (await Promise.allSettled(Array.from({ length: 160 }, (_, i) => add(i))))[150]
+    await expect.poll(batch, SOON).toMatchObject({ reason: { code: "Stuck" } })
+    expect(rig.events("stuck").length).toBeLessThanOrEqual(3)
+  })
+
+  it("ends the replica twice in an effect, and other runs wait until the operator lifts the quarantine", async ({
+    expect,
+  }) => {
+    await using rig = await startSupervised(true, 4)
+    const charge = (key: string, mistake: string) => rig.client.actor(Voted, key).charge(mistake)
+    await rig.cli("skip", "--lift") // each replay meets this entry again
+    for (const [i, key] of ["a", "b"].entries()) {
+      const run = await charge(key, "loops")
+      await expect.poll(() => rig.events("started"), SOON).toHaveLength(i + 2)
+      await run.cancel()
+    }
+    await expect
+      .poll(rig.quarantines, SOON)
+      .toContain("Voted.charge is in quarantine for all actors of the class")
+    const runs = await Promise.all(KEYS.map((key) => charge(key, "")))
+    await sleep(4000) // longer than the time in which a voter must claim an attempt
+    for (const run of runs) expect(await run.status()).toMatchObject({ state: "running" })
+    expect(rig.events("stuck")).toHaveLength(2)
+    expect((await rig.cli("skip", "--lift")).stdout).toContain("lifted the quarantine")
+    for (const run of runs) await expect.poll(() => run.status(), SOON).toMatchObject({ result: "charged" })
+  }, 120_000)
+})
+
 it("holds a call responsible for a value whose encoding never ends", async ({ expect }) => {
   await using rig = await startSupervised(false)
   const share = () => rig.client.actor(Unvoted, "a").share()
@@ -86,5 +140,9 @@ it("sends an eventual read that never ends to the log, which skips it", async ({
     .poll(() => actor.loops().catch((error: unknown) => error), SOON)
     .toMatchObject({ code: "Stuck" })
   expect(await actor.add("")).toBe(2)
+  const other = rig.client.actor(Voted, "b", { reads: "eventual" })
+  await expect
+    .poll(() => other.loops().catch((error: unknown) => error), SOON)
+    .toMatchObject({ code: "Stuck" })
   expect(rig.events("stuck").filter((event) => !("seq" in event))).toMatchObject([{ target: "Voted/loops" }])
 })

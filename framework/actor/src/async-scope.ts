@@ -87,6 +87,12 @@ export function superviseProcess(): void {
   isProcessSupervised = true
 }
 
+/** Gives each call in this process a scope of its own from now on, so that all work can be traced to its call. */
+export function nameEveryCall(): void {
+  namedMax = Infinity
+  isBatching = false
+}
+
 /** The way back from a scope. */
 interface ScopeEntry {
   readonly outer: AsyncScope | undefined
@@ -131,7 +137,7 @@ export function reportingScopeOf(code: UserCode | undefined, listener: StrayErro
     code,
     isUnmarked: shared.owners === undefined,
     onStray(cause) {
-      if (code === undefined) [namedMax, isBatching] = [Infinity, false]
+      if (code === undefined) nameEveryCall()
       const target = code === undefined ? "a call" : `${code.type}/${code.member ?? code.kind}`
       const origin = code === undefined ? "one of many calls in a batch" : `the ${code.kind} ${target}`
       const message = `work that ${origin} left behind has failed, and nothing handled the error. No result has changed. Await each promise, or catch its error`

@@ -199,6 +199,7 @@ export {
   runInScope,
   type StrayErrorListener,
   supervise,
+  nameEveryCall,
   superviseProcess,
   currentScope,
 } from "./async-scope.ts"

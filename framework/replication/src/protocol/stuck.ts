@@ -26,6 +26,8 @@ export interface ExecutionWatch {
   begin(running: RunningExecution): void
   /** The entry has no further execution. */
   end(): void
+  /** The entry `seq` is a `Lift`, which ends the replica's local quarantine too. */
+  lifted?(seq: number): void
 }
 
 /**
@@ -41,7 +43,7 @@ export interface StuckRecord extends RunningExecution {
 
 export interface WatchdogOptions {
   readonly watch: ExecutionWatch
-  /** The gate of queries outside the log. It refuses those in which this replica has been stuck. */
+  /** The gate of effects, and of queries outside the log. It refuses those in which this replica has been stuck. */
   readonly reads?: CallGate
   /** The records on disk. Undefined if the replica has no disk. */
   readonly records: ReadonlyArray<StuckRecord> | undefined

@@ -43,6 +43,8 @@ import { LoadTurn } from "./load-turn.ts"
 import { LogStatusPoller } from "./log-watch.ts"
 import { serveClassCensus, openedPartitionsOf } from "./partition-data.ts"
 import { RosterPoller } from "./roster-watch.ts"
+import { QuarantineFile } from "../storage/quarantine-file.ts"
+import { LocalQuarantine } from "../watchdog/local-quarantine.ts"
 import { type GroupSetup, HostedPartitions } from "./hosted-partitions.ts"
 import { PlacementFollower } from "./placement-follower.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
@@ -192,7 +194,11 @@ async function completeSetup(
   const { connection, group, replica, options } = joined
   const activity = serveActivity(connection, { group, replica, actors: options.actors })
   const loaded = { ...joined, activity, oldCallers: new OldCallers(), ...(await loadCode(options, onEvent)) }
-  return { ...loaded, history: await ClassShapeHistory.check(loaded) }
+  const { dataDir, watchdog } = options
+  const file =
+    dataDir === undefined ? undefined : new QuarantineFile(dataDir, { group: group.group, replica })
+  const quarantine = new LocalQuarantine(file, loaded.build.digest, watchdog)
+  return { ...loaded, quarantine, history: await ClassShapeHistory.check(loaded) }
 }
 
 /** Answers callers' requests for the contract and the description of the group's classes. */

@@ -251,10 +251,13 @@ export class ReplicaHost {
   }
 
   get status(): ReplicaStatus {
-    const { limiter, watch } = this.#parts
+    const [{ limiter }, own] = [this.#parts, this.#protocol.status]
     const status = {
-      quarantine: watch.quarantine,
-      ...this.#protocol.status,
+      ...own,
+      quarantine: (nowMs: number) => [
+        ...(own.quarantine?.(nowMs) ?? []),
+        ...this.#parts.watch.quarantine.activeAt(nowMs),
+      ],
       ...(limiter && { rateLimits: limiter.status }),
     }
     if (this.#failed)
@@ -314,9 +317,9 @@ export class ReplicaHost {
     this.#step({ _tag: "HandOver", to })
   }
 
-  /** Ends the quarantine of this replica's executor. A state machine's quarantine is in the log instead. */
+  /** Ends the local quarantine. In a state machine, a `Lift` entry does that. */
   lift(): void {
-    this.#parts.watch.lift()
+    this.#parts.watch.quarantine.lift()
   }
 
   /**

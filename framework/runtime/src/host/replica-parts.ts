@@ -56,6 +56,7 @@ import type { ReplicationTracer } from "../telemetry/traces/replication-tracer.t
 import { QuorumTracer } from "../telemetry/traces/quorum-tracer.ts"
 import type { ClockOffsets } from "../timing/clock-offsets.ts"
 import { processActorHeadroom, isHeapCrowded } from "../storage/memory-limits.ts"
+import type { LocalQuarantine } from "../watchdog/local-quarantine.ts"
 import { PartitionWatch } from "../watchdog/partition-watch.ts"
 import { StuckFile } from "../storage/stuck-file.ts"
 import { TrailFile } from "../storage/trail-file.ts"
@@ -95,6 +96,7 @@ export interface ReplicaSetup {
   /** Starts the children of a partition that divides. */
   readonly nursery: Nursery
   readonly oldCallers: OldCallers
+  readonly quarantine: LocalQuarantine
   /** Timing metrics. Undefined if metrics are disabled. */
   readonly times: ReplicaTimings | undefined
 }
@@ -304,11 +306,12 @@ export class ReplicaComponents {
   }
 
   #createWatch(dataDir: string | undefined, { status, onEvent }: ComponentListener): PartitionWatch {
-    const { partition, options, build, definitions, environment } = this.#setup
+    const { partition, options, quarantine, definitions, environment } = this.#setup
     return new PartitionWatch({
       partition,
       settings: options.watchdog ?? {},
-      build: build.digest,
+      logId: this.#place.logId,
+      quarantine,
       isVoted: this.#modeAndObservers.mode.traits.executes === "all",
       types: definitions,
       file: dataDir === undefined ? undefined : new StuckFile(dataDir, this.#place),

@@ -21,12 +21,10 @@ export interface StuckFacts {
   /** See `WatchdogOptions` for this field and the next. */
   readonly skipped: ReadonlyArray<Execution>
   readonly provenFrom?: number | undefined
-  /** The methods that the replica refuses, in the modes in which one replica executes a call. */
-  readonly quarantine: ReadonlyArray<QuarantineStatus & StuckConditions>
 }
 
 const FORMAT = 1
-const NO_FACTS: StuckFacts = { records: [], skipped: [], quarantine: [] }
+const NO_FACTS: StuckFacts = { records: [], skipped: [] }
 
 /** The watchdog's file in `dataDir`. It exists only after a call has been stuck. */
 export class StuckFile {
@@ -48,25 +46,23 @@ export class StuckFile {
   /** The change is durable on return. */
   change(changes: Partial<StuckFacts>): void {
     const facts = { ...this.#facts, ...changes }
-    replaceFileAtomically(
-      this.#file,
-      `${JSON.stringify({ format: FORMAT, logId: this.#logId, ...facts }, null, 2)}\n`,
-    )
+    // Lockstep 0.2.0 ignores a file without `quarantine`. Its items belong to that version's builds, and are never read.
+    const stored = { format: FORMAT, logId: this.#logId, ...facts, quarantine: [] }
+    replaceFileAtomically(this.#file, `${JSON.stringify(stored, null, 2)}\n`)
     this.#facts = facts
   }
 }
 
 function factsIn(text: string, logId: string): StuckFacts {
   try {
-    const { format, logId: own, records, skipped = [], provenFrom, quarantine } = JSON.parse(text)
+    const { format, logId: own, records, skipped = [], provenFrom } = JSON.parse(text)
     const isValid =
       format === FORMAT &&
       own === logId &&
       records.every(isStoredRecord) &&
       skipped.every((one: Execution) => isCount(one.seq) && isCount(one.index)) &&
-      isCount(provenFrom ?? 0) &&
-      quarantine.every((one: QuarantineStatus) => isCall(one) && [one.strikes, one.untilMs].every(isCount))
-    return isValid ? { records, skipped, provenFrom, quarantine } : NO_FACTS
+      isCount(provenFrom ?? 0)
+    return isValid ? { records, skipped, provenFrom } : NO_FACTS
   } catch {
     return NO_FACTS
   }
@@ -76,10 +72,10 @@ export function isStoredRecord(one: StoredRecord): boolean {
   return isCall(one) && [one.seq, one.index, one.round, one.provenFrom ?? 0].every(isCount)
 }
 
-function isCall({ type, key, member, stack }: StoredRecord | QuarantineStatus): boolean {
+export function isCall({ type, key, member, stack }: StoredRecord | QuarantineStatus): boolean {
   return [type, key, member, stack].every((text) => typeof text === "string")
 }
 
-function isCount(value: unknown): boolean {
+export function isCount(value: unknown): boolean {
   return Number.isSafeInteger(value) && Number(value) >= 0
 }

@@ -1,22 +1,16 @@
 import { AsyncLocalStorage } from "node:async_hooks"
-import { type ActorCall, type CallGate, Quarantine, type UserCode } from "@lockstep/actor"
+import { type ActorCall, type CallGate, type UserCode } from "@lockstep/actor"
 import type {
   ExecutionWatch,
   ForgetStuckOutput,
-  QuarantineStatus,
   ReplicaStatus,
   RunningExecution,
   WatchdogOptions,
 } from "@lockstep/replication"
 import type { HostEvent } from "../reports/host-event.ts"
-import {
-  type StuckConditions,
-  type StuckFacts,
-  type StuckFile,
-  type StoredRecord,
-} from "../storage/stuck-file.ts"
+import { type StuckFacts, type StuckFile, type StoredRecord } from "../storage/stuck-file.ts"
 import { CPU_MS_MAX, type Overrun, type Watched, watchdog, type WatchdogSettings } from "./watchdog.ts"
-import { memoryBytesMax } from "./usage-meter.ts"
+import { CONSTRUCTOR, type LocalQuarantine } from "./local-quarantine.ts"
 import { type Trail, type TrailFile } from "../storage/trail-file.ts"
 
 /** Throws RangeError for an invalid limit. */
@@ -30,7 +24,8 @@ export function checkWatchdogSettings({ cpuMsMax = CPU_MS_MAX }: WatchdogSetting
 interface PartitionWatchSetup {
   readonly partition: number
   readonly settings: WatchdogSettings
-  readonly build: string
+  readonly logId: string
+  readonly quarantine: LocalQuarantine
   /** Whether every replica executes every call. */
   readonly isVoted: boolean
   readonly types: Pick<ReadonlySet<string>, "has">
@@ -48,8 +43,7 @@ const origins = new AsyncLocalStorage<{ readonly watch: PartitionWatch; readonly
 
 /**
  * Connects one partition to the watchdog. A state machine's protocol uses it as its `ExecutionWatch`, and decides
- * through the log. An executor uses it as its `CallGate`: no other replica has run the call, so the replica puts the
- * method into a quarantine of its own.
+ * through the log. Code that no other replica runs passes it as a `CallGate`, and meets the local quarantine.
  *
  * A call may end the process before the watchdog can act, or leave work behind that outlives its entry. Naming each
  * execution for those cases would be slow, so the first replay names only the entry, and the second the execution.
@@ -57,14 +51,13 @@ const origins = new AsyncLocalStorage<{ readonly watch: PartitionWatch; readonly
 export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   readonly endsProcess: boolean
   readonly #setup: PartitionWatchSetup
-  readonly #conditions: StuckConditions
-  readonly #quarantine: Quarantine
+  readonly quarantine: LocalQuarantine
   /** The entry that has ended the previous incarnation. */
   readonly #suspectSeq: number | undefined
   #execution: RunningExecution | undefined
   /** The call that the executor has begun last. */
   readonly #call = { type: "", key: "", member: "" }
-  /** Whether the current step has passed `admit`. In a state machine, only a query outside the log does. */
+  /** Whether the current step has passed `admit`. In a state machine, only effects and queries outside the log do. */
   #isAdmitted = false
   /** The entry of a record that was made during the current step, if the process has gone on. */
   #recordedSeq: number | undefined
@@ -72,16 +65,11 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   #isReplaying = true
 
   constructor(setup: PartitionWatchSetup) {
-    const [{ settings, build, file }, heapBytesMax] = [setup, memoryBytesMax()]
+    const { settings } = setup
     this.#setup = setup
-    this.#conditions = {
-      build,
-      heapBytesMax,
-      cpuMsMax: (settings.cpuMsMax ?? CPU_MS_MAX) || Number.MAX_SAFE_INTEGER,
-    }
+    this.quarantine = setup.quarantine
     this.endsProcess = settings.endsProcess === true
     this.#suspectSeq = setup.trail?.found?.seq
-    this.#quarantine = new Quarantine(file?.facts.quarantine.filter((one) => !this.#isOutdated(one)))
     if (settings.cpuMsMax === 0) return
     this.#recordCrash()
     watchdog.add(this)
@@ -98,7 +86,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   }
 
   get cpuMsMax(): number {
-    return this.#conditions.cpuMsMax * 2 ** ((this.#execution ?? this.#origin?.record)?.round ?? 0)
+    return this.quarantine.conditions.cpuMsMax * 2 ** ((this.#execution ?? this.#origin?.record)?.round ?? 0)
   }
 
   get hasLeftWork(): boolean {
@@ -120,7 +108,10 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     const provenFrom = this.#takeProof()
     const records =
       file &&
-      Array.from(file.facts.records, (record) => ({ ...record, isOutdated: this.#isOutdated(record) }))
+      Array.from(file.facts.records, (record) => ({
+        ...record,
+        isOutdated: this.quarantine.isOutdated(record),
+      }))
     return { watch: this, reads: this, records, skipped: file?.facts.skipped, provenFrom }
   }
 
@@ -136,11 +127,6 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     const provenFrom = file?.facts.provenFrom
     if (provenFrom !== undefined) file?.change({ provenFrom: undefined })
     return provenFrom
-  }
-
-  #isOutdated({ build, cpuMsMax, heapBytesMax }: StuckConditions): boolean {
-    const now = this.#conditions
-    return build !== now.build || cpuMsMax < now.cpuMsMax || heapBytesMax < now.heapBytesMax
   }
 
   begin(running: RunningExecution): void {
@@ -161,7 +147,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   /** Returns a record without a proof, because the replica may finish the entry after it has stored the record. */
   #unprovenRecordOf({ seq, index, type, key, member, round }: RunningExecution): StoredRecord {
     const call = { seq, index, type, key, member, round }
-    return { ...call, provenFrom: undefined, cause: "crash", stack: "", ...this.#conditions }
+    return { ...call, provenFrom: undefined, cause: "crash", stack: "", ...this.quarantine.conditions }
   }
 
   end(): void {
@@ -203,23 +189,15 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     call.member = member
     this.#isAdmitted = true
     watchdog.beginCall(this)
-    return this.#quarantine.methods.length === 0 ? undefined : this.#quarantine.refusalOf(call, Date.now())
+    return this.quarantine.refusalOf(call)
   }
 
-  /** Returns the methods that this replica's executor refuses. */
-  readonly quarantine = (nowMs: number): ReadonlyArray<QuarantineStatus> =>
-    this.#quarantine.activeAt(nowMs).map(({ type, key, member, strikes, untilMs }) => {
-      return { type, key, member, strikes, untilMs, stack: this.#stackOf({ type, member }) }
-    })
-
-  /** Ends this replica's quarantine. */
-  lift(): void {
-    if (this.#quarantine.methods.length > 0) this.#setup.file?.change({ quarantine: [] })
-    this.#quarantine.lift()
+  lifted(seq: number): void {
+    this.quarantine.liftAt(this.#setup.logId, seq)
   }
 
-  record({ cause, stack, code }: Overrun, role: "culprit" | "bystander"): void {
-    const { file, trail, isVoted } = this.#setup
+  record(overrun: Overrun, role: "culprit" | "bystander"): void {
+    const [{ cause, stack, code }, { file, trail }] = [overrun, this.#setup]
     if (file === undefined) return
     const [execution, origin] = [this.#execution, this.#origin]
     const known = execution
@@ -230,10 +208,18 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
       return file.change({ records: [{ ...known, cause, stack }, ...this.#recordsBesides(known.seq)] })
     }
     if (origin !== undefined) return trail?.write(origin)
-    // An actor's continuation may belong to any partition of its group, so each of them refuses the method.
-    const isUnlogged = !isVoted || (this.#isAdmitted && role === "culprit")
-    const call = this.endsProcess && isUnlogged ? this.#callOf(code, role) : undefined
-    if (call !== undefined) this.#strike(call, stack)
+    if (!this.endsProcess || !this.#runsAlone(code, role)) return
+    const call = this.#callOf(code, role)
+    // A refused read only moves to the log, so its first strike can cover the class.
+    const strikes = this.#setup.isVoted && code?.kind === "query" ? 2 : 1
+    if (call !== undefined || role === "culprit") this.quarantine.strike(overrun, call, strikes)
+  }
+
+  /** Work that has outlived its call may belong to any replica in the process, so each of them refuses the method. */
+  #runsAlone(code: UserCode | undefined, role: "culprit" | "bystander"): boolean {
+    if (!this.#setup.isVoted || code?.kind === "effect") return true
+    // Outside an entry, a query's work may stem from a read. The log then decides on its further calls.
+    return role === "culprit" && (this.#isAdmitted || code === undefined || code.kind === "query")
   }
 
   /** Schemas, constructors and migrations do not know their call, but run directly after `admit`. */
@@ -241,22 +227,8 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     if (code === undefined || !this.hosts(code.type)) return undefined
     const { type, key, member } = code
     if (key !== undefined && member !== undefined) return { type, key, member }
-    return role === "culprit" && this.#call.type === type ? this.#call : undefined
-  }
-
-  #strike(call: ActorCall, stack: string): void {
-    const nowMs = Date.now()
-    this.#quarantine.strike(call, nowMs)
-    this.#quarantine.beginPeriods(nowMs)
-    const quarantine = this.#quarantine.methods.map((method) => {
-      const isStruck = method.type === call.type && method.member === call.member
-      return { ...method, ...this.#conditions, stack: isStruck ? stack : (this.#stackOf(method) ?? "") }
-    })
-    this.#setup.file?.change({ quarantine })
-  }
-
-  #stackOf({ type, member }: Omit<ActorCall, "key">): string | undefined {
-    return this.#setup.file?.facts.quarantine.find((one) => one.type === type && one.member === member)?.stack
+    if (role !== "culprit" || this.#call.type !== type) return undefined
+    return code.kind === "constructor" ? { ...this.#call, member: CONSTRUCTOR } : this.#call
   }
 
   report({ cause, stack, code }: Overrun): void {

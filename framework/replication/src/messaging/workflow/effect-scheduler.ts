@@ -1,4 +1,4 @@
-import { failureOutcome, formatRunId, runTraceOf } from "@lockstep/actor"
+import { type CallGate, failureOutcome, formatRunId, runTraceOf } from "@lockstep/actor"
 import { invariant, type ReplicaId } from "@lockstep/core"
 import type { EffectInput, EffectOutput } from "../../protocol/effects.ts"
 import type { CommitProgress } from "../delivery/commit-gate.ts"
@@ -67,6 +67,7 @@ export class EffectScheduler {
   readonly #runs: Runs
   readonly #code: WorkflowCode
   readonly #replica: ReplicaId
+  readonly #gate: CallGate | undefined
   /** By token. */
   readonly #own = new Map<string, OwnRun>()
   readonly #idleReplays = new IdleReplays()
@@ -83,7 +84,9 @@ export class EffectScheduler {
   readonly #unreported = new Set<OwnEffect>()
   #isClosed = false
 
-  constructor(runs: Runs, code: WorkflowCode, replica: ReplicaId) {
+  /** `gate` refuses the workflows whose effects are in this replica's quarantine. */
+  constructor(runs: Runs, code: WorkflowCode, replica: ReplicaId, gate?: CallGate) {
+    this.#gate = gate
     this.#runs = runs
     this.#code = code
     this.#replica = replica
@@ -204,7 +207,10 @@ export class EffectScheduler {
     invariant(own.state === "waiting", "an attempt is claimed while it waits, and so starts at most once")
     this.#end(own)
     if (own.isAborted) return this.#report(own, "retry", ABORTED)
-    const taken = own.run.functions.take(this.#rowOf(own), own.effect.step)
+    const row = this.#rowOf(own)
+    // An unclaimed attempt is no failure. It passes from voter to voter until one of them admits it.
+    if (this.#gate?.admit(row.type, row.key, row.member) !== undefined) return
+    const taken = own.run.functions.take(row, own.effect.step)
     if (taken === "missing") return // the run will be suspended when the attempt is due
     if (taken === "busy") {
       own.state = "waiting"

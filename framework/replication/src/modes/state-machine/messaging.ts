@@ -81,7 +81,7 @@ export class StateMachineMessaging {
       gate,
       voters: () => voter.roster.voters,
     })
-    this.#effects = new EffectScheduler(outbox.runs, options, options.replica)
+    this.#effects = new EffectScheduler(outbox.runs, options, options.replica, options.watchdog?.reads)
     this.#executor = new MessageExecutor({ actors, outbox, gate, workflows: this.#workflows })
     this.#entry = { log, seq: 0, nowMs: 0, semantics: 0, observer: undefined, stopwatch: undefined }
   }

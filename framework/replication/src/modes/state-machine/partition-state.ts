@@ -298,6 +298,7 @@ export class PartitionState {
       case "Skip":
         return this.#count(envelope)
       case "Lift":
+        this.#options.watchdog?.watch.lifted?.(this.#cursor.seq)
         this.gate.quarantine.lift()
         return DONE
       case "Split":
