@@ -250,6 +250,11 @@ export function holdsWhileMixedUnder(semantics: number): boolean {
   return semantics >= 5
 }
 
+/** Whether a partition takes over the quarantines that its voters have in other partitions. */
+export function sharesQuarantinesUnder(semantics: number): boolean {
+  return semantics >= 5
+}
+
 /** Whether voters can agree to skip a stuck call. Earlier rules may have replicas that cannot read their entries. */
 export function votesOnStuckCalls(semantics: number): boolean {
   return semantics > 3

@@ -37,6 +37,7 @@ export {
   CURRENT_RULES,
   valueFormOf,
   holdsWhileMixedUnder,
+  sharesQuarantinesUnder,
   splitsUnder,
   votesOnStuckCalls,
   type WorkflowRules,
@@ -206,6 +207,8 @@ export {
 export {
   type ActorCall,
   type CallGate,
+  type ClassQuarantine,
+  classQuarantinesOf,
   Quarantine,
   type QuarantinedMethod,
   SKIPPED_DETAIL,

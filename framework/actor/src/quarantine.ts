@@ -21,6 +21,11 @@ export interface QuarantinedMethod extends ActorCall {
   readonly untilMs: number | undefined
 }
 
+/** A quarantine for all actors of a class, whose period has begun. */
+export interface ClassQuarantine extends Omit<QuarantinedMethod, "key"> {
+  readonly untilMs: number
+}
+
 /** The period after the first and the second stuck call. Each further one doubles it. */
 const PERIOD_MS = 600_000
 const PERIOD_MS_MAX = 24 * 3_600_000
@@ -72,15 +77,61 @@ export class Quarantine {
   /** Begins the period of each new strike. */
   beginPeriods(nowMs: number): void {
     this.#methods = this.#methods.map((method) => {
-      const periodMs = Math.min(PERIOD_MS * 2 ** Math.max(0, method.strikes - 2), PERIOD_MS_MAX)
-      return { ...method, untilMs: method.untilMs ?? nowMs + periodMs }
+      return { ...method, untilMs: method.untilMs ?? nowMs + periodMsOf(method) }
     })
+  }
+
+  /** Whether the method has at least these strikes, and is refused at least as long. */
+  covers({ type, member, strikes, untilMs }: ClassQuarantine): boolean {
+    const own = this.#methods.find((one) => one.type === type && one.member === member)
+    return own !== undefined && own.strikes >= strikes && (own.untilMs ?? Infinity) >= untilMs
+  }
+
+  /** Takes over a quarantine of other partitions. */
+  adopt({ type, member, strikes, untilMs }: ClassQuarantine): void {
+    const own = this.#methods.find((one) => one.type === type && one.member === member) ?? {
+      type,
+      member,
+      key: "",
+      strikes,
+      untilMs,
+    }
+    const next = {
+      ...own,
+      strikes: Math.max(own.strikes, strikes),
+      untilMs: own.untilMs && Math.max(own.untilMs, untilMs),
+    }
+    this.#methods = [...this.#methods.filter((one) => one !== own), next]
   }
 
   /** Forgets the strikes of all methods. */
   lift(): void {
     this.#methods = []
   }
+}
+
+/**
+ * Returns the quarantines for all actors that follow from the methods of several partitions, and whose period has begun
+ * after `sinceMs`. Strikes add up only to two, because the larger counts include each other.
+ */
+export function classQuarantinesOf(
+  methods: ReadonlyArray<QuarantinedMethod>,
+  sinceMs: number,
+): ReadonlyArray<ClassQuarantine> {
+  const begun = methods.flatMap(({ untilMs, ...one }) =>
+    untilMs !== undefined && untilMs - periodMsOf(one) > sinceMs ? { ...one, untilMs } : [],
+  )
+  const byMethod = Map.groupBy(begun, ({ type, member }) => `${type}/${member}`)
+  return [...byMethod.values()].flatMap((same) => {
+    const latest = same.reduce((a, b) => (b.untilMs > a.untilMs ? b : a))
+    const recent = same.filter(({ untilMs }) => untilMs > latest.untilMs - PERIOD_MS_MAX)
+    const strikes = Math.max(Math.min(recent.length, 2), ...recent.map((one) => one.strikes))
+    return strikes > 1 ? { type: latest.type, member: latest.member, strikes, untilMs: latest.untilMs } : []
+  })
+}
+
+function periodMsOf({ strikes }: Pick<QuarantinedMethod, "strikes">): number {
+  return Math.min(PERIOD_MS * 2 ** Math.max(0, strikes - 2), PERIOD_MS_MAX)
 }
 
 const REFUSED = "the method is in quarantine"

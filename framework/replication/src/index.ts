@@ -229,6 +229,7 @@ export {
   isSameExecution,
   type QuarantineStatus,
   type RunningExecution,
+  type StuckOutput,
   type StuckRecord,
   type StuckStatus,
   type WatchdogOptions,

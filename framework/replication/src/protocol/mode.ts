@@ -29,7 +29,7 @@ import type { RestoreRules } from "./restore.ts"
 import type { ProbationState, ReplicaStatus } from "./status.ts"
 import type { QuorumStatus } from "./quorum.ts"
 import type { BackupReplicationObserver } from "./replication-observer.ts"
-import { type AppendedInput, type ForgetStuckOutput } from "./stuck.ts"
+import { type StuckInput, type StuckOutput } from "./stuck.ts"
 
 /**
  * A replication strategy: the value of `mode` in `@Replicated`. A mode creates the replica protocol and the
@@ -290,7 +290,7 @@ export type ReplicaInput =
   | JournalInput
   | ExecutionInput
   | MessagingInput
-  | AppendedInput
+  | StuckInput
   /**
    * An unauthenticated message from a client. `server` is the NATS server that this replica is connected to.
    */
@@ -321,7 +321,7 @@ export type ReplicaOutput =
   | JournalOutput
   | ExecutionOutput
   | MessagingOutput
-  | ForgetStuckOutput
+  | StuckOutput
   | { readonly _tag: "Send"; readonly to: ClientId; readonly bytes: Uint8Array }
   /** Send to the replica `to`, or to all other replicas of the partition. */
   | { readonly _tag: "SendToPeer"; readonly bytes: Uint8Array; readonly to?: ReplicaId }

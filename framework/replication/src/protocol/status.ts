@@ -143,7 +143,7 @@ export interface ReplicaStatus extends CommonReplicaStatus, LogStatus, Checkpoin
   readonly semantics?: number | undefined
   /** @internal Whether the replica began with an erased actor. Defined while it executes a state machine. */
   readonly hasLoadedErased?: boolean | undefined
-  /** @internal No incarnation of this replica has finished an entry from this position on. */
+  /** @internal No incarnation of this replica has released an entry from this position on. */
   readonly provenFrom?: number | undefined
   /** Returns the methods that are refused at the given Unix time, because their calls have been stuck. */
   readonly quarantine?: (nowMs: number) => ReadonlyArray<QuarantineStatus>

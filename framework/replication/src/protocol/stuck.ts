@@ -11,10 +11,10 @@ export interface Execution {
 
 /** The execution that a replica is running. */
 export interface RunningExecution extends Execution, ActorCall {
-  /** The number of voters that claim to have finished it. Each of them doubles the limit of time. */
+  /** The number of voters that claim to have finished it. Each of them raises the limits. */
   readonly round: number
   /**
-   * No incarnation of this replica has finished an entry from this position on, except those that the current one
+   * No incarnation of this replica has released an entry from this position on, except those that the current one
    * has passed. Undefined if the replica knows no such position.
    */
   readonly provenFrom: number | undefined
@@ -32,7 +32,7 @@ export interface ExecutionWatch {
 
 /**
  * An execution that has exceeded a limit or ended its process, as the watchdog has stored it. While a record with
- * a proof exists, no incarnation has finished its entry.
+ * a proof exists, no incarnation has released its entry.
  */
 export interface StuckRecord extends RunningExecution {
   readonly cause: "time" | "memory" | "crash"
@@ -49,9 +49,11 @@ export interface WatchdogOptions {
   readonly records: ReadonlyArray<StuckRecord> | undefined
   /** The `skipped` of the last `ForgetStuck`. */
   readonly skipped?: ReadonlyArray<Execution> | undefined
+  /** Whether the last `Abstain` has named an execution. */
+  readonly hasAbstained?: boolean | undefined
   /**
-   * The `provenFrom` of the previous incarnation's status, if its process ended while it was blocked.
-   * Only one instance may receive it, because that instance may finish these entries.
+   * The `provenFrom` of the previous instance's last status, if that is known: the shell has replaced or stopped it,
+   * or it was blocked. Only one instance may receive it, because that instance may release these entries.
    */
   readonly provenFrom?: number | undefined
 }
@@ -72,6 +74,30 @@ export interface ForgetStuckOutput {
    */
   readonly skipped: ReadonlyArray<Execution>
 }
+
+/**
+ * Store durably, before carrying out the next output, that the replica abstains on this execution. Undefined once the
+ * log has replaced that statement.
+ */
+export interface AbstainOutput {
+  readonly _tag: "Abstain"
+  readonly execution: Execution | undefined
+}
+
+/** Pass these methods, in place of the previous ones, to all partitions of the group that this replica hosts. */
+export interface ShareQuarantineOutput {
+  readonly _tag: "ShareQuarantine"
+  readonly methods: ReadonlyArray<QuarantinedMethod>
+}
+
+/** The methods of the last `ShareQuarantine` of each partition that this replica hosts. */
+export interface SharedQuarantineInput {
+  readonly _tag: "SharedQuarantine"
+  readonly methods: ReadonlyArray<QuarantinedMethod>
+}
+
+export type StuckInput = AppendedInput | SharedQuarantineInput
+export type StuckOutput = ForgetStuckOutput | AbstainOutput | ShareQuarantineOutput
 
 /** The execution before which a replica has stopped. */
 export interface StuckStatus extends Execution, ActorCall, Pick<StuckRecord, "cause" | "stack"> {

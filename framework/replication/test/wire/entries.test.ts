@@ -29,6 +29,7 @@ describe("the kinds of log entries", () => {
       "18 Split",
       "19 RulesAnnouncement",
       "20 ErasuresSaved",
+      "21 QuarantineRequest",
     ])
   })
 

@@ -1,4 +1,10 @@
-import { type CallerIdentityMode, type ExecutionResult, usesMessaging, supervise } from "@lockstep/actor"
+import {
+  type CallerIdentityMode,
+  type ExecutionResult,
+  type QuarantinedMethod,
+  usesMessaging,
+  supervise,
+} from "@lockstep/actor"
 import {
   invariant,
   type Partition,
@@ -17,6 +23,7 @@ import {
   type ReplicaProtocol,
   type ReplicaStatus,
   type ReplicationMode,
+  type StuckOutput,
 } from "@lockstep/replication"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
 import { findUnsavedPartitions } from "../backup/saved-erasures.ts"
@@ -50,7 +57,6 @@ import { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import { ReplicationTracer } from "../telemetry/traces/replication-tracer.ts"
-import type { OldCallers } from "./old-callers.ts"
 import { PartitionDivider } from "./partition-divider.ts"
 
 /**
@@ -66,7 +72,8 @@ export class ReplicaHost {
   /** Undefined unless a state machine has a data directory. Without those, the log stays whole. */
   readonly #erasures: ErasureSaver | undefined
   readonly #mode: ReplicationMode
-  readonly #oldCallers: OldCallers
+  /** The parts that the group's partitions have in common. */
+  readonly #shared: Pick<ReplicaSetup, "oldCallers" | "sharedQuarantine">
   #protocol: ReplicaProtocol
   readonly #parts: ReplicaComponents
   readonly #log: ReplicaLogClient | undefined
@@ -136,7 +143,7 @@ export class ReplicaHost {
     const { applied: seq, actors } = protocol.status
     if (isRestored && seq > 0) onEvent({ event: "restored", partition, seq, actors })
     this.#reportLoss()
-    this.#oldCallers = started.oldCallers
+    this.#shared = { oldCallers: started.oldCallers, sharedQuarantine: started.sharedQuarantine }
     if (mode.restore?.inherit !== undefined) this.divider = this.#createDivider(started)
     const identity = logIdentityOf(group, partition)
     if (mode.uses.includes("log"))
@@ -198,6 +205,7 @@ export class ReplicaHost {
     return [
       () => this.#log?.stopReading(),
       () => clearInterval(timer),
+      () => this.#shared.sharedQuarantine.leave(this.#onSharedQuarantine),
       () => this.divider?.close(),
       () => this.#erasures?.close(),
       () => this.#parts.checkpoints?.stopTransfers(),
@@ -242,9 +250,12 @@ export class ReplicaHost {
   readonly #share = (span: DerivedSpan): void =>
     this.#claims === undefined ? exportDerivedSpan(span) : this.#claims.offer(span)
 
-  /** Returns the protocol's status, or undefined once the replica has failed. */
+  readonly #onSharedQuarantine = (methods: ReadonlyArray<QuarantinedMethod>): void =>
+    this.#step({ _tag: "SharedQuarantine", methods })
+
+  /** Returns the protocol's status. Undefined until the constructor has made one, and once the replica has failed. */
   readonly #currentStatus = (): ReplicaStatus | undefined =>
-    this.#failed ? undefined : this.#protocol.status
+    this.#failed ? undefined : this.#protocol?.status
 
   get partition(): Partition {
     return this.#place.partition
@@ -351,6 +362,7 @@ export class ReplicaHost {
     await finishRequests(this.#drainRequests?.())
     for (const stop of this.#stops) stop()
     this.#parts.executedLogs?.recordPosition(this.status)
+    this.#parts.watch.leaveProof()
     await this.#parts.close()
     this.#log?.close()
   }
@@ -458,8 +470,6 @@ export class ReplicaHost {
         return this.#install(output)
       case "Append":
         return requirePart(this.#log).append(output.bytes)
-      case "ForgetStuck":
-        return this.#parts.watch.forget(output)
       case "Reload":
         return this.#reload()
       case "Waive":
@@ -476,6 +486,19 @@ export class ReplicaHost {
         return this.#rejoin(output.report)
       case "Halt":
         return this.#halt(output.report)
+      default:
+        return this.#carryOutForWatchdog(output)
+    }
+  }
+
+  #carryOutForWatchdog(output: StuckOutput): void {
+    switch (output._tag) {
+      case "ForgetStuck":
+        return this.#parts.watch.forget(output)
+      case "Abstain":
+        return this.#parts.watch.abstain(output.execution)
+      case "ShareQuarantine":
+        return this.#shared.sharedQuarantine.share(this.#onSharedQuarantine, output.methods)
     }
   }
 
@@ -498,7 +521,7 @@ export class ReplicaHost {
 
   #sendVote({ to, bytes }: ReplicaOutput & { readonly _tag: "Send" }): void {
     const { group, replica } = this.#place
-    this.#oldCallers.note(to)
+    this.#shared.oldCallers.note(to)
     for (const part of splitVote(bytes, this.#connection.payloadBytesMax))
       this.#connection.publishUnlessCongested(voteSubject(group, replica, to), part)
   }

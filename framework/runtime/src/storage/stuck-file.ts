@@ -18,15 +18,27 @@ export type StoredRecord = Omit<StuckRecord, "isOutdated"> & StuckConditions
 export interface StuckFacts {
   /** The executions of a state machine. */
   readonly records: ReadonlyArray<StoredRecord>
+  /** The execution of the last `Abstain`. */
+  readonly abstention?: Execution | undefined
   /** See `WatchdogOptions` for this field and the next. */
   readonly skipped: ReadonlyArray<Execution>
   readonly provenFrom?: number | undefined
 }
 
 const FORMAT = 1
+/** An abstention is stored as the record of another build, which Lockstep 0.2.0 withdraws before it executes the entry. */
+const ABSTENTION = {
+  build: "(abstention)",
+  type: "",
+  key: "",
+  member: "",
+  round: 0,
+  cause: "time",
+  stack: "",
+}
 const NO_FACTS: StuckFacts = { records: [], skipped: [] }
 
-/** The watchdog's file in `dataDir`. It exists only after a call has been stuck. */
+/** The watchdog's file in `dataDir`. It exists only after a call has been stuck, or the replica has stopped. */
 export class StuckFile {
   readonly #file: string
   readonly #logId: string
@@ -46,8 +58,10 @@ export class StuckFile {
   /** The change is durable on return. */
   change(changes: Partial<StuckFacts>): void {
     const facts = { ...this.#facts, ...changes }
+    const { abstention, ...rest } = facts
+    const records = [...facts.records, ...(abstention ? [{ ...ABSTENTION, ...abstention }] : [])]
     // Lockstep 0.2.0 ignores a file without `quarantine`. Its items belong to that version's builds, and are never read.
-    const stored = { format: FORMAT, logId: this.#logId, ...facts, quarantine: [] }
+    const stored = { format: FORMAT, logId: this.#logId, ...rest, records, quarantine: [] }
     replaceFileAtomically(this.#file, `${JSON.stringify(stored, null, 2)}\n`)
     this.#facts = facts
   }
@@ -62,7 +76,10 @@ function factsIn(text: string, logId: string): StuckFacts {
       records.every(isStoredRecord) &&
       skipped.every((one: Execution) => isCount(one.seq) && isCount(one.index)) &&
       isCount(provenFrom ?? 0)
-    return isValid ? { records, skipped, provenFrom } : NO_FACTS
+    if (!isValid) return NO_FACTS
+    const abstention = records.find(({ build }: StoredRecord) => build === ABSTENTION.build)
+    const others = records.filter((one: StoredRecord) => one !== abstention)
+    return { records: others, abstention, skipped, provenFrom }
   } catch {
     return NO_FACTS
   }

@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks"
 import { type ActorCall, type CallGate, type UserCode } from "@lockstep/actor"
 import type {
+  Execution,
   ExecutionWatch,
   ForgetStuckOutput,
   ReplicaStatus,
@@ -102,17 +103,18 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     return this.#setup.types.has(type)
   }
 
-  /** Returns the options of a new instance of a state machine's protocol, which uses up the proof on disk. */
+  /** Returns the options of a new instance of a state machine's protocol. It inherits the proof, and uses up that on disk. */
   protocolOptions(): WatchdogOptions {
-    const { file } = this.#setup
-    const provenFrom = this.#takeProof()
+    const { file, status } = this.#setup
+    const provenFrom = this.#takeProof() ?? status()?.provenFrom
     const records =
       file &&
       Array.from(file.facts.records, (record) => ({
         ...record,
         isOutdated: this.quarantine.isOutdated(record),
       }))
-    return { watch: this, reads: this, records, skipped: file?.facts.skipped, provenFrom }
+    const { skipped, abstention } = file?.facts ?? {}
+    return { watch: this, reads: this, records, skipped, hasAbstained: abstention !== undefined, provenFrom }
   }
 
   saveProof(): void {
@@ -120,6 +122,15 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     const { seq = 0, provenFrom: from } = this.#execution ?? { provenFrom: status()?.provenFrom }
     const provenFrom = from && Math.max(from, seq)
     if (provenFrom !== file?.facts.provenFrom) file?.change({ provenFrom })
+  }
+
+  /** Stores the proof of a replica that stops. A full disk only makes a later skip the operator's decision. */
+  leaveProof(): void {
+    try {
+      this.saveProof()
+    } catch {
+      // the next incarnation obtains a proof from the log
+    }
   }
 
   #takeProof(): number | undefined {
@@ -175,6 +186,10 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   forget({ seq: upToSeq, skipped }: ForgetStuckOutput): void {
     const { file } = this.#setup
     file?.change({ records: file.facts.records.filter(({ seq }) => seq > upToSeq), skipped })
+  }
+
+  abstain(abstention: Execution | undefined): void {
+    this.#setup.file?.change({ abstention })
   }
 
   /** An earlier record still holds, because nothing has left the step that would have deleted it. */

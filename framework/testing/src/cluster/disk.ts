@@ -12,7 +12,7 @@ import {
   mergeCheckpointDeltas,
   type StuckRecord,
   type Execution,
-  type ForgetStuckOutput,
+  type StuckOutput,
 } from "@lockstep/replication"
 import { SimulatedJournal } from "./disk-journal.ts"
 import type { Random } from "../scheduler/random.ts"
@@ -74,7 +74,16 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   stuck: ReadonlyArray<Omit<StuckRecord, "isOutdated"> & { readonly limit: number; readonly build: number }> =
     []
   skipped: ReadonlyArray<Execution> = []
-  #backupStuck: Pick<SimulatedDisk, "stuck" | "skipped"> = { stuck: [], skipped: [] }
+  hasAbstained = false
+  /** Whether the disk has ever returned to a backup, whose proofs may be false. */
+  wasRolledBack = false
+  /** The proof that the replica's next incarnation uses up. */
+  provenFrom: number | undefined
+  #backupStuck: Pick<SimulatedDisk, "stuck" | "skipped" | "hasAbstained"> = {
+    stuck: [],
+    skipped: [],
+    hasAbstained: false,
+  }
 
   constructor(options: {
     readonly schedule: EventSchedule
@@ -237,16 +246,24 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     this.journal.crash()
   }
 
-  forgetStuck({ seq: upToSeq, skipped }: ForgetStuckOutput): void {
-    this.stuck = this.stuck.filter(({ seq }) => seq > upToSeq)
-    this.skipped = skipped
+  storeForWatchdog(output: StuckOutput): void {
+    if (output._tag === "Abstain") this.hasAbstained = output.execution !== undefined
+    if (output._tag !== "ForgetStuck") return
+    this.stuck = this.stuck.filter(({ seq }) => seq > output.seq)
+    this.skipped = output.skipped
+  }
+
+  forgetWatchdog(): void {
+    this.stuck = []
+    this.skipped = []
+    this.hasAbstained = false
+    this.provenFrom = undefined
   }
 
   /** Erases the checkpoints and the journal. */
   wipe(): void {
     this.forgetCheckpoints()
-    this.stuck = []
-    this.skipped = []
+    this.forgetWatchdog()
     this.journal.clear()
   }
 
@@ -279,7 +296,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   backUp(): void {
     this.#backup = this.#checkpoints.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
     this.#backupState = this.state
-    this.#backupStuck = { stuck: this.stuck, skipped: this.skipped }
+    this.#backupStuck = { stuck: this.stuck, skipped: this.skipped, hasAbstained: this.hasAbstained }
     this.journal.backUp()
   }
 
@@ -296,7 +313,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     this.diskLoss = isOutdated ? "outdated" : undefined
     this.#checkpoints = this.#backup.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
     this.state = isOutdated ? "lost" : this.#backupState
-    Object.assign(this, this.#backupStuck)
+    Object.assign(this, this.#backupStuck, { provenFrom: undefined, wasRolledBack: true })
     this.journal.rollBack()
   }
 

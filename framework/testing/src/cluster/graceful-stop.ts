@@ -34,7 +34,8 @@ export function stopGracefully(
     const { nowMs } = schedule
     const isOver = nowMs - sinceMs >= killAfterMs
     if (replica.isUp && (isOver || !leave.isNeeded(status, nowMs))) {
-      replica.crash()
+      if (isOver) replica.crash()
+      else replica.stop()
       return onStopped(status)
     }
     if (replica.isUp) replica.request({ _tag: "Leave" })

@@ -165,6 +165,13 @@ export class SimulatedReplica {
     this.#detach()
   }
 
+  /** Ends the process between two steps, when it can store its proof. */
+  stop(): void {
+    const provenFrom = this.#protocol?.status.provenFrom
+    this.crash()
+    this.#options.disk.provenFrom ??= provenFrom
+  }
+
   /** Stops reading the log. */
   #detach(): void {
     this.#attempt++
@@ -207,7 +214,11 @@ export class SimulatedReplica {
    * Delivers an operator's request to the replica. The request is to hand over the primary role, to adopt a
    * new roster, or to stop gracefully.
    */
-  request(input: ReplicaInput & { readonly _tag: "Checkpoint" | "HandOver" | "Leave" | "Roster" }): void {
+  request(
+    input: ReplicaInput & {
+      readonly _tag: "Checkpoint" | "HandOver" | "Leave" | "Roster" | "SharedQuarantine"
+    },
+  ): void {
     this.#receive("a request", () => this.#step(input))
   }
 
@@ -282,8 +293,6 @@ export class SimulatedReplica {
         return this.#options.disk.stage.add(output.bucket)
       case "Install":
         return this.#install(output)
-      case "ForgetStuck":
-        return this.#options.disk.forgetStuck(output)
       case "Reload":
         return this.#reload()
       case "Waive":
@@ -298,6 +307,8 @@ export class SimulatedReplica {
         return this.#halt(output.report)
       case "Report":
         return this.#report(output.event)
+      default:
+        return this.#options.disk.storeForWatchdog(output)
     }
   }
 

@@ -256,7 +256,8 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       case "Roster": // this mode reads rosters from the log
       case "JournalFailed": // the shell retries the write, and nothing is acknowledged before `Journaled`
       case "JournalResumed":
-      case "Appended": // only a state machine needs the acknowledgements of the log
+      case "SharedQuarantine":
+      case "Appended": // only a state machine needs these
       case "EffectsClosed":
       case "EffectEnded": // this mode runs no workflows
       case "Wake": // every step fires the timers that are due

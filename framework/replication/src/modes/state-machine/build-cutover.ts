@@ -162,6 +162,24 @@ export class BuildCutover {
     return this.#stated.statement?.build.digest
   }
 
+  isOwn({ digest }: Build): boolean {
+    return digest === this.#own?.digest
+  }
+
+  /** Whether the active build or that of a voter is not this replica's. */
+  get isMixed(): boolean {
+    return !this.#isOwnBuildActive || !this.#stated.runningBuilds.every((build) => this.isOwn(build))
+  }
+
+  /**
+   * Returns the first entry that a replica which does not execute has never released, if its earlier incarnations
+   * have released none from `seq` on. Before a switch, no replica releases the entries that the next build takes over.
+   */
+  firstUnreleasedOf(seq: number): number {
+    const { since = 0, at = 0 } = this.#stated.statement ?? {}
+    return seq <= at && since > 0 ? since + 1 : Math.max(seq, at)
+  }
+
   get isStated(): boolean {
     return this.#stated.statement !== undefined
   }

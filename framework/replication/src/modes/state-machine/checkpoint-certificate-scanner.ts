@@ -65,6 +65,11 @@ export class CheckpointCertificateScanner {
       this.#readable = new CheckpointAttestationTally({ ...quorum, holders }, roster.voters)
   }
 
+  /** The latest checkpoint whose digest a quorum agrees on. */
+  get stable(): StableCheckpoint | undefined {
+    return this.#stability.stable
+  }
+
   /** The latest checkpoint that enough replicas have persisted. */
   get durable(): StableCheckpoint | undefined {
     return this.#stability.durable

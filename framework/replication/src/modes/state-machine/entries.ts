@@ -8,6 +8,7 @@ import {
 } from "@lockstep/core"
 import { flag, optionalVarint, remainingBytes, replica, struct, varint } from "@lockstep/core/codec"
 import { MESSAGING_ENTRY } from "../../outbox/entry.ts"
+import { QUARANTINE_REQUEST } from "./quarantine-tally.ts"
 import { VERDICT_ENTRIES } from "./verdict-entries.ts"
 import { type Execution } from "../../protocol/stuck.ts"
 import { SPLIT_ENTRY } from "../../split/entry.ts"
@@ -52,6 +53,7 @@ export const STATE_MACHINE_ENTRIES = defineEntries({
 
   /** The log's rules erase no more actors, and a replica's files have what the rescue of erased ones needs. */
   ErasuresSaved: entryKind({ kind: 20, writer: replicaSource, body: struct({ replica }) }),
+  QuarantineRequest: QUARANTINE_REQUEST,
 })
 
 export type StateMachineEnvelope = EnvelopeOf<typeof STATE_MACHINE_ENTRIES.kinds>

@@ -15,6 +15,7 @@ import {
   isSameExecution,
   type RunningExecution,
 } from "../../protocol/stuck.ts"
+import { isRequest, QuarantineTally } from "./quarantine-tally.ts"
 import { executionCodec } from "./verdict-entries.ts"
 import { type LogCursorPosition } from "../../protocol/log.ts"
 
@@ -22,6 +23,7 @@ import { type LogCursorPosition } from "../../protocol/log.ts"
 export interface GateState {
   /** The skips that the state reflects, although their verdicts come later in the log. */
   readonly anticipated: ReadonlyArray<Execution>
+  /** Includes the voters' open requests. */
   readonly quarantine: ReadonlyArray<QuarantinedMethod>
 }
 
@@ -31,8 +33,8 @@ export const gateStateCodec: Codec<GateState> = struct({
 })
 
 /**
- * The round of an execution that the replica has finished before. Otherwise each slow call would end the process
- * again in the replay after every later one.
+ * The round of an execution that is known to end. Otherwise each slow call would end the process again in the replay
+ * after every later one, or under a lower limit.
  */
 const FINISHED_ROUND = 8
 
@@ -45,7 +47,7 @@ export class ExecutionGate implements CallGate, RunningExecution {
   seq = 0
   index = 0
   provenFrom: number | undefined
-  /** An earlier incarnation has finished the executions before this one with the same code. */
+  /** An earlier incarnation or a quorum has finished the executions before this one with the same code. */
   finishedBefore: Execution | undefined
   /** The executions that voters claim to have finished, once for each claim that was read ahead. Not replicated. */
   claimed: ReadonlyArray<Execution> = []
@@ -57,6 +59,9 @@ export class ExecutionGate implements CallGate, RunningExecution {
   /** Undefined for an entry that is not watched. */
   #watch: ExecutionWatch | undefined
   #quarantine = new Quarantine()
+  #requests = new QuarantineTally(this.#quarantine)
+  /** The log's time at the last lift that this instance has applied. Not replicated. */
+  liftedMs = 0
   #anticipated: ReadonlyArray<Execution> = []
   /** The verdicts on entries that have yet to be executed. Not replicated. */
   #ahead: ReadonlyArray<Execution> = []
@@ -85,13 +90,27 @@ export class ExecutionGate implements CallGate, RunningExecution {
     return this.#quarantine
   }
 
+  get requests(): QuarantineTally {
+    return this.#requests
+  }
+
   get state(): GateState {
-    return { anticipated: this.#anticipated, quarantine: this.#quarantine.methods }
+    return {
+      anticipated: this.#anticipated,
+      quarantine: [...this.#quarantine.methods, ...this.#requests.open],
+    }
   }
 
   restore({ anticipated, quarantine }: GateState): void {
     this.#anticipated = anticipated
-    this.#quarantine = new Quarantine(quarantine)
+    this.#quarantine = new Quarantine(quarantine.filter((one) => !isRequest(one)))
+    this.#requests = new QuarantineTally(this.#quarantine, quarantine.filter(isRequest))
+  }
+
+  /** Ends the quarantine of all methods. */
+  lift(timeNs: bigint): void {
+    this.restore({ anticipated: this.#anticipated, quarantine: [] })
+    this.liftedMs = Number(timeNs / 1_000_000n)
   }
 
   /** Takes verdicts that were read ahead. Their entries must not have been executed. */

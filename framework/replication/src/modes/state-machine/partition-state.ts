@@ -4,6 +4,7 @@ import {
   usesMessaging,
   checkpointsEarlyUnder,
   votesOnStuckCalls,
+  sharesQuarantinesUnder,
   splitsUnder,
 } from "@lockstep/actor"
 import {
@@ -168,13 +169,22 @@ export class PartitionState {
 
   get #stuck(): CheckpointHeader["stuck"] {
     const [verdicts, gate] = [this.verdicts.state, this.gate.state]
-    return verdicts === NO_VERDICTS && gate.anticipated.length === 0 ? undefined : { verdicts, gate }
+    const isEmpty = verdicts === NO_VERDICTS && gate.anticipated.length + gate.quarantine.length === 0
+    return isEmpty ? undefined : { verdicts, gate }
   }
 
   /** The state from which to look for the verdicts on later entries. */
   get readAheadStart(): ReadAheadStart {
     const { roster, quorum } = this.voter
     return { seq: this.#cursor.seq, roster, quorum, verdicts: this.verdicts.state }
+  }
+
+  /** No incarnation of this replica has released an entry from this position on. Not replicated. */
+  get provenFrom(): number | undefined {
+    const from = this.gate.provenFrom
+    if (from === undefined) return undefined
+    if (this.#isFollowing) return this.cutover.firstUnreleasedOf(from)
+    return Math.max(from, (this.stoppedAt ?? this.#cursor).seq + 1)
   }
 
   /** Whether the watchdog watches the entries at the cursor, and the voters' statements count. */
@@ -228,7 +238,7 @@ export class PartitionState {
     const activation = this.cutover.read({ seq, timeNs }, envelope)
     if (activation !== undefined) {
       this.schema.handleBuildChange(activation)
-      if (activation.before !== undefined) this.gate.quarantine.lift()
+      if (activation.before !== undefined) this.gate.lift(timeNs)
       if (!isReplayed) outputs.push({ _tag: "Report", event: buildEventOf(activation) })
     }
     // Entries that are executed again after a takeover have never been answered, so they count as new.
@@ -299,7 +309,12 @@ export class PartitionState {
         return this.#count(envelope)
       case "Lift":
         this.#options.watchdog?.watch.lifted?.(this.#cursor.seq)
-        this.gate.quarantine.lift()
+        this.gate.lift(this.#cursor.timeNs)
+        return DONE
+      case "QuarantineRequest":
+        if (!this.executes) return DONE
+        if (!sharesQuarantinesUnder(this.#semantics)) return REJECTED
+        this.gate.requests.count(envelope, this.voter)
         return DONE
       case "Split":
         if (!this.executes) return DONE

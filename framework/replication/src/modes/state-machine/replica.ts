@@ -27,6 +27,7 @@ import type { StateMachineReplicaOptions } from "./options.ts"
 import { type EntryResult, PartitionState } from "./partition-state.ts"
 import { firstPositionOf } from "../../split/state.ts"
 import { WireFormatByte } from "../../wire/formats.ts"
+import { QuarantineRequester } from "./quarantine-requester.ts"
 import { ReadServer } from "./read-server.ts"
 import { VerdictSearch } from "./verdict-search.ts"
 import { stuckStatusOf, VerdictVoter } from "./verdict-voter.ts"
@@ -83,6 +84,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   readonly #peers: PeerGossip
   readonly #checkpoints: CheckpointTracker
   readonly #verdicts: VerdictVoter
+  /** Undefined without a watchdog. */
+  readonly #quarantines: QuarantineRequester | undefined
   readonly #reads: ReadServer
   readonly #holding: CheckpointPolicy
   #phase: Phase = { _tag: "Following" }
@@ -123,6 +126,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#peers = peers
     this.#checkpoints = checkpoints
     this.#verdicts = new VerdictVoter(options, state.gate, votes)
+    this.#quarantines = options.watchdog && new QuarantineRequester(options.replica, state)
     this.#reads = new ReadServer(options, state, cursor)
     const start = restoreReplica(options, { state, cursor, peers, checkpoints })
     if (start.fetchFrom !== undefined) this.#enter({ _tag: "AwaitingTransfer", from: start.fetchFrom })
@@ -131,7 +135,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   get status(): ReplicaStatus {
-    const { actors, sessions, schema, execution, messaging, gate, stoppedAt } = this.#state
+    const { actors, sessions, schema, execution, messaging, stoppedAt } = this.#state
     const { seq: applied, chain } = stoppedAt ?? this.#cursor
     const [phase, stuck] = [this.#phase, this.#stuck]
     return {
@@ -167,7 +171,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       // checkpoint, against which the next build checks its classes.
       mayLeave: stuck !== undefined || (this.#cutover.mayLeave && !this.#checkpoints.isTaking),
       stuck,
-      provenFrom: gate.provenFrom && Math.max(gate.provenFrom, this.#cursor.seq + 1),
+      provenFrom: this.#state.provenFrom,
       quarantine: this.#quarantine,
       repeated: execution.repeated,
       malformed: this.#malformed,
@@ -214,7 +218,9 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (phase._tag === "Halted" && input._tag === "Peer")
       this.#handleReportAfterHalt(phase.report, input.from, input.bytes, outputs)
     if (phase._tag === "Halted" || phase._tag === "Replaced") return outputs
-    if (phase._tag === "Transferring") this.#stepTransfer(phase.transfer, input, outputs)
+    if (input._tag === "Appended") this.#verdicts.appended(input.seq)
+    else if (input._tag === "SharedQuarantine") this.#quarantines?.receive(input.methods)
+    else if (phase._tag === "Transferring") this.#stepTransfer(phase.transfer, input, outputs)
     else if (input._tag === "Attached") this.#attach(input, outputs)
     else if (phase._tag === "Following") this.#stepFollowing(input, outputs)
     else if (phase._tag === "ReadingAhead") this.#stepReadingAhead(phase, input, outputs)
@@ -246,10 +252,16 @@ export class StateMachineReplica implements ReplicaProtocol {
   #stepVerdicts(outputs: Array<ReplicaOutput>): void {
     const { verdicts } = this.#state
     const { seq } = this.#cursor
-    if (this.#mustWithdraw && this.#isIn("Following") && this.#hasReadAll)
-      this.#verdicts.withdraw(verdicts, this.#voter.roster, seq, outputs)
-    if (verdicts.state.statements.length > 0 && this.#isExecuting && this.#voter.mayVote)
+    if (this.#hasEnded) return
+    this.#quarantines?.step(this.#isExecuting ? "current" : "behind", outputs)
+    if (!this.#isIn("Following") || !this.#hasReadAll) return
+    if (this.#mustWithdraw) this.#verdicts.withdraw(verdicts, this.#voter.roster, seq, outputs)
+    if (verdicts.state.statements.length === 0) return
+    this.#verdicts.forgetAbstention(outputs)
+    if (this.#isExecuting && this.#voter.mayVote)
       this.#verdicts.claimFinished(verdicts, { seq: seq + 1, index: 0 }, outputs)
+    if (!this.#state.executes && !this.#mustWithdraw && this.#options.watchdog?.records !== undefined)
+      this.#verdicts.abstain(this.#state, seq, outputs)
   }
 
   /**
@@ -318,9 +330,6 @@ export class StateMachineReplica implements ReplicaProtocol {
 
   #stepFollowing(input: ReplicaInput, outputs: Array<ReplicaOutput>): void {
     switch (input._tag) {
-      case "Appended":
-        this.#verdicts.appended(input.seq)
-        break
       case "Entries":
         for (const entry of input.entries) if (!this.#follow(entry, outputs)) break
         for (const uncaught of this.#state.actors.takeUncaught())
@@ -365,7 +374,8 @@ export class StateMachineReplica implements ReplicaProtocol {
         this.#sendToPeers(this.#peers.tick(this.status.applied, this.status.chain), outputs)
         this.#attest(this.#checkpoints.tick(this.#cursor.seq, this.#cutover), outputs)
         this.#verdicts.tick()
-        if (this.#isExecuting && this.#state.votesOnStuckCalls && this.#mayAppend)
+        this.#quarantines?.receive()
+        if (this.#hasReadAll && this.#state.votesOnStuckCalls && this.#mayAppend)
           this.#verdicts.seekProof(outputs)
         break
       }
@@ -401,8 +411,9 @@ export class StateMachineReplica implements ReplicaProtocol {
     outputs.push({ _tag: "Reattach" })
   }
 
-  #endSearch({ ahead, delivered }: VerdictSearch, outputs: Array<ReplicaOutput>): void {
-    this.#verdicts.learn(ahead, this.#cursor.seq)
+  #endSearch(search: VerdictSearch, outputs: Array<ReplicaOutput>): void {
+    const { delivered } = search
+    this.#verdicts.learn(search, this.#cursor.seq)
     this.#enter({ _tag: "Following" })
     if (delivered === undefined) outputs.push({ _tag: "Reattach" })
     else this.#stepFollowing({ _tag: "Entries", entries: delivered }, outputs)
@@ -438,7 +449,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#toPersist = undefined
     const replays = this.#replayUntil === undefined && log.lastSeq > this.#cursor.seq && this.#state.executes
     if (phase._tag === "ReadingAhead" || (replays && this.#options.watchdog !== undefined)) {
-      const search = new VerdictSearch(this.#state.readAheadStart, this.#holding, log)
+      const search = new VerdictSearch(this.#state, this.#holding, log)
       this.#enter({ _tag: "ReadingAhead", record: "record" in phase ? phase.record : undefined, search })
     }
     this.#replayUntil ??= this.#cursor.replayUntil(log)

@@ -8,6 +8,7 @@ import type { CheckpointTracker } from "./checkpoint-tracker.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import type { PeerGossip } from "./peer-gossip.ts"
 import { type PartitionState } from "./partition-state.ts"
+import { VerdictTally } from "./verdict-tally.ts"
 
 interface ReplicaParts {
   readonly state: PartitionState
@@ -44,6 +45,7 @@ export function restoreReplica(
   if (cutover.isFollowing) {
     cursor.restore(found)
     voter.restore(found.roster)
+    state.verdicts = new VerdictTally(found.stuck?.verdicts)
     peers.executed(found.seq, found.chain)
     return {}
   }

@@ -23,7 +23,7 @@ export const statementFields = {
   /** The round whose limit the execution has exceeded. A later round voids the statement. */
   round: varint,
   /**
-   * True if no incarnation of the writer has finished the entry. The writer then releases nothing from that entry
+   * True if no incarnation of the writer has released the entry. The writer then releases nothing from that entry
    * while the statement stands.
    */
   isProven: flag,
@@ -33,7 +33,10 @@ export const statementFields = {
 
 /** The entries by which a group decides to skip an execution. `VerdictTally` counts them. */
 export const VERDICT_ENTRIES = {
-  /** A replica states that an execution has exceeded its limit. This replaces the replica's earlier statement. */
+  /**
+   * A replica states that an execution has exceeded its limit, or abstains because a quorum has stated that. This
+   * replaces the replica's earlier statement.
+   */
   Stuck: entryKind({
     kind: 13,
     writer: replicaSource,

@@ -1,8 +1,9 @@
-import type { Entry } from "@lockstep/core"
+import { type Build, CORE_ENTRIES, type Entry } from "@lockstep/core"
 import type { LogConnectedInput } from "../../protocol/log.ts"
 import type { CheckpointQuorum } from "./attestation-tally.ts"
 import { CheckpointCertificateScanner } from "./checkpoint-certificate-scanner.ts"
-import { ReadAhead, type ReadAheadStart } from "./read-ahead.ts"
+import type { PartitionState } from "./partition-state.ts"
+import { ReadAhead } from "./read-ahead.ts"
 
 /** A replay that is no larger is executed from memory, and a larger one is read a second time. */
 const KEPT_BYTES_MAX = 1024 * 1024
@@ -21,8 +22,18 @@ export class VerdictSearch {
   #keptBytes = 0
   #idleTicks = 0
   #hasGap = false
+  readonly #isOwnBuild: (build: Build) => boolean
+  /** Whether another build may have made the attestations. */
+  #isMixed: boolean
+  #finishedUpTo = 0
 
-  constructor(start: ReadAheadStart, quorum: CheckpointQuorum, log: Pick<LogConnectedInput, "lastSeq">) {
+  constructor(
+    { readAheadStart: start, cutover }: Pick<PartitionState, "readAheadStart" | "cutover">,
+    quorum: CheckpointQuorum,
+    log: Pick<LogConnectedInput, "lastSeq">,
+  ) {
+    this.#isOwnBuild = (build) => cutover.isOwn(build)
+    this.#isMixed = cutover.isMixed
     this.ahead = new ReadAhead(start)
     this.#certificates = new CheckpointCertificateScanner({ from: start.seq, roster: start.roster, quorum })
     this.#lastSeq = log.lastSeq
@@ -35,6 +46,11 @@ export class VerdictSearch {
 
   get hasReadAll(): boolean {
     return this.ahead.seq >= this.#lastSeq || this.#idleTicks >= IDLE_TICKS_MAX
+  }
+
+  /** A quorum has attested that this replica's build finishes the entries up to this position. */
+  get finishedUpTo(): number {
+    return this.#finishedUpTo
   }
 
   /** Everything that the connection has delivered, or undefined if that was too much to keep. */
@@ -50,12 +66,19 @@ export class VerdictSearch {
   read(entries: ReadonlyArray<Entry>): void {
     this.#idleTicks = 0
     this.#hasGap ||= !this.ahead.read(entries)
-    this.#certificates.read(entries.filter(({ source }) => !source.startsWith("client.")))
     for (const entry of entries) {
+      if (!entry.source.startsWith("client.")) this.#scan(entry)
       this.#keptBytes += entry.payload.length
       this.#kept?.push(entry)
     }
     if (this.#keptBytes > KEPT_BYTES_MAX) this.#kept = undefined
+  }
+
+  #scan(entry: Entry): void {
+    this.#certificates.read([entry])
+    const envelope = CORE_ENTRIES.read(entry)
+    this.#isMixed ||= envelope?._tag === "BuildAnnouncement" && !this.#isOwnBuild(envelope.build)
+    if (!this.#isMixed) this.#finishedUpTo = this.#certificates.stable?.seq ?? 0
   }
 
   tick(): void {

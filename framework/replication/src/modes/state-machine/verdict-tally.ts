@@ -1,6 +1,11 @@
 import { invariant, type ReplicaId, type Roster } from "@lockstep/core"
 import { type Codec, type CodecValue, list, replica, struct, varint } from "@lockstep/core/codec"
-import { type Execution, includesExecution, isSameExecution } from "../../protocol/stuck.ts"
+import {
+  compareExecutions,
+  type Execution,
+  includesExecution,
+  isSameExecution,
+} from "../../protocol/stuck.ts"
 import {
   executionCodec,
   REPLICAS_MAX,
@@ -106,6 +111,17 @@ export class VerdictTally {
   statementsOn(execution: Execution): ReadonlyArray<Statement> {
     return this.#state.statements.filter(
       (one) => isSameExecution(one.execution, execution) && this.stands(one),
+    )
+  }
+
+  /** The latest execution on which `quorum` of the voters have a proven statement that stands. */
+  statedBy(quorum: number, { voters }: Roster): Execution | undefined {
+    const proven = this.#state.statements.filter(
+      (one) => one.isProven && voters.includes(one.replica) && this.stands(one),
+    )
+    const executions = proven.map(({ execution }) => execution).toSorted(compareExecutions)
+    return executions.findLast(
+      (one) => executions.filter((other) => isSameExecution(one, other)).length >= quorum,
     )
   }
 

@@ -12,9 +12,11 @@ import {
 import { STATE_MACHINE_ENTRIES } from "./entries.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import type { ExecutionGate } from "./execution-gate.ts"
+import type { PartitionState } from "./partition-state.ts"
 import type { ReadAhead } from "./read-ahead.ts"
-import { SKIPPED_MAX, type VerdictTally } from "./verdict-tally.ts"
-import { NO_EXECUTION } from "./verdict-entries.ts"
+import type { VerdictSearch } from "./verdict-search.ts"
+import { SKIPPED_MAX, type Statement, type VerdictTally } from "./verdict-tally.ts"
+import { NO_EXECUTION, REPLICAS_MAX } from "./verdict-entries.ts"
 
 /** An entry that has not appeared in the log is sent again after this many ticks. */
 const RETRY_TICKS = 2
@@ -24,7 +26,8 @@ const RETRY_TICKS = 2
  * is replicated.
  *
  * A replica with a record does not execute that entry until the log has either skipped the execution, or shown that
- * no proven statement of this replica stands.
+ * no proven statement of this replica stands. A replica that has abstained releases nothing until the log has replaced
+ * that statement.
  */
 export class VerdictVoter {
   readonly #replica: ReplicaId
@@ -39,13 +42,17 @@ export class VerdictVoter {
   /** The tick at which each recent entry was sent. */
   readonly #sentAt = new Map<string, number>()
   #ticks = 0
-  /** False while a statement of an earlier incarnation, which the disk may have forgotten, can still count. */
+  /** False while a statement of an earlier incarnation, for which there is no record, can still count. */
   #hasWithdrawn: boolean
+  /** Whether the abstention on disk is that of an earlier incarnation. */
+  #hasOldAbstention: boolean
 
-  /** A group whose quorum is larger than one masks a replica that breaks its promise, and needs no withdrawals. */
   constructor(options: StateMachineReplicaOptions, gate: ExecutionGate, votes: number) {
     const { replica, incarnation = "", watchdog, roster } = options
-    this.#hasWithdrawn = watchdog === undefined || votes > 1 || roster.voters.length === 1
+    // A larger quorum masks a replica that has lost its disk, and so breaks its promise.
+    const isMasked = watchdog === undefined || votes > 1 || roster.voters.length === 1
+    this.#hasOldAbstention = watchdog?.hasAbstained === true
+    this.#hasWithdrawn = isMasked && !this.#hasOldAbstention
     this.#replica = replica
     this.#incarnation = incarnation
     this.#gate = gate
@@ -94,11 +101,13 @@ export class VerdictVoter {
   }
 
   /**
-   * Takes the verdicts and claims that a reader has found after `seq`. A replica that has lost its disk may also
-   * find a statement of its own, which it must withdraw before it executes that entry.
+   * Takes the verdicts, claims and certificates that a search has found after `seq`. It may also find a statement of
+   * this replica that has no record. The replica must withdraw that before it executes the entry.
    */
-  learn({ tally, skipped }: ReadAhead, seq: number): void {
+  learn({ ahead: { tally, skipped }, finishedUpTo }: VerdictSearch, seq: number): void {
     this.#gate.expect(skipped)
+    if (finishedUpTo >= (this.#gate.finishedBefore?.seq ?? 0))
+      this.#gate.finishedBefore = { seq: finishedUpTo + 1, index: 0 }
     this.#gate.claimed = tally.state.claims.map(({ execution }) => execution)
     const own = tally.statementOf(this.#replica)
     if (own === undefined || !own.isProven || !tally.stands(own) || own.execution.seq <= seq) return
@@ -127,10 +136,40 @@ export class VerdictVoter {
     }
     if (!this.#isDue(`stuck ${formatExecution(record)} ${roster.epoch}`)) return false
     const isProven = !record.isOutdated && record.seq >= (record.provenFrom ?? Infinity)
-    const writer = { replica: this.#replica, incarnation: this.#incarnation, epoch: roster.epoch, seen }
-    const statement = { ...writer, execution: record, round: record.round, isProven, voters }
-    outputs.push({ _tag: "Append", bytes: STATE_MACHINE_ENTRIES.encode("Stuck", statement) })
+    outputs.push(this.#statement({ execution: record, round: record.round, isProven, voters }, roster, seen))
     return false
+  }
+
+  /**
+   * Joins the statements of a quorum, for a replica that does not execute the log. The first correct replica to
+   * abstain has thus seen a correct one that is really stuck.
+   */
+  abstain(state: PartitionState, seen: number, outputs: Array<ReplicaOutput>): void {
+    const { verdicts: tally, provenFrom = Infinity } = state
+    const { roster, quorum } = state.voter
+    const execution = tally.statedBy(quorum, roster)
+    if (execution === undefined) return
+    const [standing, isProven] = [tally.statementsOn(execution), execution.seq >= provenFrom]
+    const own = standing.find(({ replica }) => replica === this.#replica)
+    if (own !== undefined && (own.isProven || !isProven)) return
+    const voters = [...new Set(standing.flatMap((one) => one.voters))]
+    if (!voters.includes(this.#replica) || voters.length > REPLICAS_MAX) return
+    const round = tally.finishersOf(execution).length
+    if (!this.#isDue(`abstain ${formatExecution(execution)} ${round} ${roster.epoch}`)) return
+    if (isProven) {
+      this.#hasOldAbstention = false
+      outputs.push({ _tag: "Abstain", execution })
+    }
+    outputs.push(this.#statement({ execution, round, isProven, voters }, roster, seen))
+  }
+
+  #statement(
+    about: Pick<Statement, "execution" | "round" | "isProven" | "voters">,
+    { epoch }: Roster,
+    seen: number,
+  ): ReplicaOutput {
+    const writer = { replica: this.#replica, incarnation: this.#incarnation, epoch, seen }
+    return { _tag: "Append", bytes: STATE_MACHINE_ENTRIES.encode("Stuck", { ...writer, ...about }) }
   }
 
   /** Whether every verdict that rests on a statement of an earlier incarnation precedes the end of `tally`. */
@@ -139,12 +178,19 @@ export class VerdictVoter {
   }
 
   /** Writes a statement that replaces all earlier ones, unless a record of a later entry will cause one anyway. */
-  withdraw(tally: VerdictTally, { epoch }: Roster, seen: number, outputs: Array<ReplicaOutput>): void {
+  withdraw(tally: VerdictTally, roster: Roster, seen: number, outputs: Array<ReplicaOutput>): void {
     if (this.hasWithdrawn(tally) || this.#records.some(({ seq }) => seq > seen)) return
-    if (!this.#isDue(`withdraw ${epoch} ${tally.statementOf(this.#replica)?.at}`)) return
-    const writer = { replica: this.#replica, incarnation: this.#incarnation, epoch, seen }
-    const statement = { ...writer, execution: NO_EXECUTION, round: 0, isProven: false, voters: [] }
-    outputs.push({ _tag: "Append", bytes: STATE_MACHINE_ENTRIES.encode("Stuck", statement) })
+    if (!this.#isDue(`withdraw ${roster.epoch} ${tally.statementOf(this.#replica)?.at}`)) return
+    outputs.push(
+      this.#statement({ execution: NO_EXECUTION, round: 0, isProven: false, voters: [] }, roster, seen),
+    )
+  }
+
+  /** Deletes an earlier incarnation's abstention from the disk, once the log has replaced it. */
+  forgetAbstention(outputs: Array<ReplicaOutput>): void {
+    if (!this.#hasOldAbstention || !this.#hasWithdrawn) return
+    this.#hasOldAbstention = false
+    outputs.push({ _tag: "Abstain", execution: undefined })
   }
 
   /** Answers the statements on executions before `next`, which this voter has finished. */

@@ -7,7 +7,15 @@ import {
   type WorkflowContext,
   defineActors,
 } from "@lockstep/actor"
-import { CLIENT_CAPABILITY_MARKS, CORE_ENTRIES, Epoch, OPERATOR_SOURCE, ReplicaId } from "@lockstep/core"
+import {
+  type Build,
+  CLIENT_CAPABILITY_MARKS,
+  CORE_ENTRIES,
+  digest,
+  Epoch,
+  OPERATOR_SOURCE,
+  ReplicaId,
+} from "@lockstep/core"
 import {
   encodeLift,
   encodeSkip,
@@ -64,9 +72,11 @@ const STUCK = { _tag: "Refused", reason: "Stuck" }
 class ProcessEnded extends Error {}
 
 /** Returns a group with a watchdog and a supervisor. `costOf` gives an execution's time in multiples of the limit. */
-function watchedGroup(costOf: (running: RunningExecution, replica: ReplicaId) => number) {
+function watchedGroup(costOf: (running: RunningExecution, replica: ReplicaId) => number, build?: Build) {
   const records = new Map<ReplicaId, ReadonlyArray<StuckRecord>>()
   const skips = new Map<ReplicaId, ReadonlyArray<Execution>>()
+  const proofs = new Map<ReplicaId, number | undefined>()
+  const abstainers = new Set<ReplicaId>()
   const deaths: Array<ReplicaId> = []
   const machines = { costOf, isLimitRaised: false }
   class WatchedCluster extends Cluster {
@@ -93,7 +103,11 @@ function watchedGroup(costOf: (running: RunningExecution, replica: ReplicaId) =>
         isOutdated: machines.isLimitRaised,
       }))
       const watch = { begin, end: () => undefined }
-      return { ...super.options(node), watchdog: { watch, records: own, skipped: skips.get(node.name) } }
+      const [skipped, hasAbstained] = [skips.get(node.name), abstainers.has(node.name)]
+      const provenFrom = proofs.get(node.name)
+      proofs.delete(node.name)
+      const watchdog = { watch, records: own, skipped, hasAbstained, provenFrom }
+      return { ...super.options(node), ...(build && { build }), watchdog }
     }
 
     override carryOut(node: Node, output: ReplicaOutput): void {
@@ -101,6 +115,8 @@ function watchedGroup(costOf: (running: RunningExecution, replica: ReplicaId) =>
         skips.set(node.name, output.skipped)
         return void records.delete(node.name)
       }
+      if (output._tag === "Abstain") abstainers[output.execution ? "add" : "delete"](node.name)
+      if (output._tag === "Install") proofs.set(node.name, node.protocol?.status.provenFrom)
       super.carryOut(node, output)
       if (output._tag === "Append") node.inbox.push({ _tag: "Appended", seq: this.log.entries.length })
     }
@@ -114,6 +130,18 @@ function watchedGroup(costOf: (running: RunningExecution, replica: ReplicaId) =>
           deaths.push(ReplicaId(cause.message))
           this.restart(ReplicaId(cause.message))
         }
+    }
+
+    /** Ends a replica between two steps. */
+    stopCleanly(name: ReplicaId): void {
+      proofs.set(name, this.replica(name).status.provenFrom)
+      this.stop(name)
+    }
+
+    deploy(name: ReplicaId, next: Build): void {
+      if (this.node(name).protocol !== undefined) this.stopCleanly(name)
+      this.node(name).options = { build: next }
+      this.start(name)
     }
 
     /** Lets time pass until the call has its result. */
@@ -134,7 +162,7 @@ function watchedGroup(costOf: (running: RunningExecution, replica: ReplicaId) =>
   group.renewClient(undefined, `test--${CLIENT_CAPABILITY_MARKS}`)
   group.advance(500)
   expect(value(group.call("add", "a"))).toBe(1)
-  return { group, deaths, machines }
+  return { group, deaths, machines, abstainers }
 }
 
 const endless = ({ member }: RunningExecution): number => (member === "render" ? Infinity : 0)
@@ -265,7 +293,128 @@ describe("a call that never ends", () => {
   })
 })
 
+describe("a call that never ends in a new build", () => {
+  const [OLD, NEW] = ["old", "new"].map((name): Build => {
+    const classes = new Map(
+      [...defineActors([Report]).keys()].map((type) => [type, { version: 1, fields: [] }]),
+    )
+    return { digest: digest(name), code: digest(name), classes, parts: new Map() }
+  }) as [Build, Build]
+
+  function upgrading() {
+    const watched = watchedGroup(() => 0, OLD)
+    watched.machines.costOf = (running, replica) =>
+      watched.group.node(replica).options.build === NEW ? endless(running) : 0
+    return watched
+  }
+
+  /** The last voter still runs the old build. */
+  function upgraded() {
+    const watched = upgrading()
+    for (const replica of [r0, r1]) watched.group.deploy(replica, NEW)
+    watched.group.advance(2000)
+    return watched
+  }
+
+  it("is skipped, because the voter of the old build abstains", () => {
+    const { group, deaths, abstainers } = upgraded()
+    expect(group.settle(group.call("render", "a")).outcome).toMatchObject(STUCK)
+    expect([value(group.call("get", "a")), deaths.toSorted(), [...abstainers]]).toEqual([1, [r0, r1], [r2]])
+    group.deploy(r2, NEW)
+    expect([group.replica(r2).status.caughtUp, [...abstainers]]).toEqual([true, []])
+  })
+
+  it("is skipped if the old build has finished it before the switch, but has released nothing", () => {
+    const { group } = upgrading()
+    group.deploy(r0, NEW)
+    group.advance(2000)
+    group.stopCleanly(r1)
+    const call = group.call("render", "a")
+    expect([call.settled, group.replica(r2).status.executed]).toEqual([0, 2])
+    group.deploy(r1, NEW)
+    expect(group.settle(call).outcome).toMatchObject(STUCK)
+  })
+
+  it("waits for the operator if that voter was killed, and returns after the call", () => {
+    const { group } = upgraded()
+    group.stop(r2)
+    const call = group.settle(group.call("render", "a"))
+    group.start(r2)
+    expect([group.settle(call).settled, group.stuck]).toMatchObject([0, { missing: [], unproven: [r2] }])
+  })
+
+  it("gets no abstention for fewer than f+1 statements", () => {
+    const { group, machines, abstainers } = upgraded()
+    machines.costOf = (running, replica) => (replica === r0 ? endless(running) : 0)
+    group.settle(group.call("render", "a"))
+    expect([group.stuck?.missing, [...abstainers]]).toEqual([[r1, r2], []])
+  })
+
+  it("keeps a later incarnation from voting until the log has replaced the abstention", () => {
+    const { group, abstainers } = watchedGroup(() => 0)
+    abstainers.add(r2)
+    group.log.late = []
+    group.start(r2)
+    group.call("add", "a")
+    const votes = () => group.seen.sent.filter(({ from }) => from === r2).length
+    const before = votes()
+    group.call("add", "a")
+    expect([votes(), group.replica(r2).status.caughtUp]).toEqual([before, false])
+    group.arrive()
+    group.call("add", "a")
+    expect([votes(), [...abstainers]]).toEqual([before + 1, []])
+  })
+})
+
+describe("a quarantine in other partitions", () => {
+  const strike = (key: string) => ({ type: "Report", member: "render", key, strikes: 1, untilMs: 900_000 })
+  const shared = (...keys: Array<string>) =>
+    ({ _tag: "SharedQuarantine", methods: keys.map(strike) }) as const
+
+  it("holds here from the second strike on, once f+1 voters request it, and survives a checkpoint", () => {
+    const { group } = watchedGroup(() => 0)
+    for (const replica of group.names) group.tell(replica, shared("x"))
+    group.tell(r0, shared("x", "y"))
+    group.put(STATE_MACHINE_ENTRIES.encode("CheckpointRequest", { ignored: Buffer.of() }), OPERATOR_SOURCE)
+    expect(value(group.call("render", "a"))).toBe(101)
+    for (const replica of group.names) group.start(replica)
+    group.tell(r1, shared("x", "y"))
+    expect(group.call("render", "a").outcome).toMatchObject(STUCK)
+    expect(value(group.call("add", "a"))).toBe(102)
+  })
+
+  it("lasts only as long as a correct voter has asked for", () => {
+    const { group } = watchedGroup(() => 0)
+    const forged = { ...strike(""), replica: r2, strikes: 9, untilMs: 2 ** 50 }
+    for (let i = 0; i < 3; i++)
+      group.put(STATE_MACHINE_ENTRIES.encode("QuarantineRequest", forged), "replica.r2")
+    expect(value(group.call("render", "a"))).toBe(101)
+    group.tell(r0, shared("x", "y"))
+    expect(group.replica(r1).status.quarantine?.(0)).toMatchObject([{ strikes: 2, untilMs: 900_000 }])
+  })
+
+  it("does not undo a lift that has yet to reach them", () => {
+    const { group } = watchedGroup(() => 0)
+    for (const replica of group.names) group.tell(replica, shared("x", "y"))
+    group.log.aheadMs = 400_000
+    group.put(encodeLift(), OPERATOR_SOURCE)
+    group.advance(3000)
+    expect(value(group.call("render", "a"))).toBe(101)
+  })
+})
+
 describe("a call that is only slow", () => {
+  it("does not stop a replay under a lower limit, if a quorum has attested a later checkpoint", () => {
+    const { group, machines, deaths } = watchedGroup(() => 0)
+    expect(value(group.call("render", "a"))).toBe(101)
+    group.put(STATE_MACHINE_ENTRIES.encode("CheckpointRequest", { ignored: Buffer.of() }), OPERATOR_SOURCE)
+    group.advance(500)
+    machines.costOf = ({ member }) => (member === "render" ? 10 : 0)
+    for (const replica of group.names) group.node(replica).lose()
+    for (const replica of group.names) group.restart(replica)
+    expect([value(group.settle(group.call("get", "a"))), deaths]).toEqual([101, []])
+  })
+
   it("is answered if one voter finishes it, because the others try again with twice the time", () => {
     const { group, deaths } = watchedGroup(({ member }, replica) =>
       member === "render" && replica !== r2 ? 1.02 : 0,

@@ -40,7 +40,7 @@ export class ReferenceVerdicts {
   beginEntry(entry: Entry, timeNs: bigint): void {
     const { seq, source } = entry
     const isLift = source === "operator" && STATE_MACHINE_ENTRIES.read(entry)?._tag === "Lift"
-    if (isLift || this.#newBuildsAt.includes(seq)) this.gate.quarantine.lift()
+    if (isLift || this.#newBuildsAt.includes(seq)) this.gate.lift(timeNs)
     this.gate.beginEntry({ seq, timeNs }, undefined)
     for (const { execution, at } of this.#verdicts) if (at === seq) this.gate.settle(execution)
   }

@@ -137,7 +137,8 @@ export class StateMachineRun implements ModeSpecificRunHooks {
       }),
       step: (protocol, input, now) => {
         const lies = liar?.isActive() === true
-        const outputs = this.#stuck?.step(index, () => protocol.step(input, now)) ?? protocol.step(input, now)
+        const outputs =
+          this.#stuck?.step(index, input, () => protocol.step(input, now)) ?? protocol.step(input, now)
         if (input._tag === "Message" && outputs.length === 0) this.#onUnanswered(input.bytes)
         const isSilent = world.disks[index]?.probation === "open" && protocol.status.onProbation
         invariant(

@@ -28,14 +28,17 @@ export interface StuckPlan {
   readonly lie: "states" | "finished" | "none"
   /** The operator acts once a replica has been stuck for this long. */
   readonly operatorAfterMs: number
+  /** Whether the operator leaves every call to the voters that they should be able to skip. */
+  readonly isPatient?: boolean
 }
 
 export interface StuckIncident {
   /**
    * The next call never ends, takes too long on all correct voters, or takes too long on some of them. With
-   * `"slower-machines"`, all replicas restart and take too long for the last call.
+   * `"slower-machines"`, all replicas restart and take too long for the last call. With `"slow-in-build"`, the next
+   * call that a build has never run takes too long in that build, even if another has finished it.
    */
-  readonly kind: "endless" | "slow" | "slow-on-some" | "slower-machines"
+  readonly kind: "endless" | "slow" | "slow-on-some" | "slower-machines" | "slow-in-build"
   readonly atMs: number
 }
 

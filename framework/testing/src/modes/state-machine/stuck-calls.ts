@@ -1,15 +1,17 @@
-import { OPERATOR_SOURCE, invariant, SURGE_REPLICA } from "@lockstep/core"
+import { decodeVote, decodeVoteStatement, OPERATOR_SOURCE, invariant, unlessMalformed } from "@lockstep/core"
 import {
   encodeLift,
   encodeSkip,
   type Execution,
   formatExecution,
+  type ReplicaInput,
   type ReplicaOutput,
   type RunningExecution,
   STATE_MACHINE_ENTRIES,
   type StuckStatus,
   type WatchdogOptions,
 } from "@lockstep/replication"
+import type { SimulatedDisk } from "../../cluster/disk.ts"
 import type { ScenarioConstraints } from "../../scenario/scenario.ts"
 import { Random } from "../../scheduler/random.ts"
 import type { World } from "../../simulator/world.ts"
@@ -30,21 +32,43 @@ export function maybeAddStuckCalls(
     return scenario.checkpointEveryBatches > 0 && random.chance(0.2)
       ? { ...scenario, stuck: quiet }
       : scenario
-  const { durationMs, changes } = scenario
+  const { durationMs, changes, rollout } = scenario
   const incidents = Array.from({ length: random.integer(1, 4) }, (): StuckIncident => {
-    // A change of the roster should often fall between an entry and its verdict.
+    // A change of the roster or of the build should often fall between an entry and its verdict.
     const change = changes.length > 0 && random.chance(0.5) ? random.pick(changes) : undefined
+    const nearMs = change
+      ? change.atMs - random.exponential(400)
+      : rollout && rollout.fromMs + random.integer(-500, 4000)
     return {
-      kind: random.pick(["endless", "slow", "slow-on-some", "slow-on-some", "slower-machines"]),
-      atMs: change ? Math.max(0, change.atMs - random.exponential(400)) : random.integer(0, durationMs),
+      kind: random.pick([
+        "endless",
+        "slow",
+        "slow-on-some",
+        "slow-on-some",
+        "slower-machines",
+        ...(rollout ? (["endless", "slow-in-build", "slow-in-build"] as const) : []),
+      ]),
+      atMs: Math.max(0, nearMs ?? random.integer(0, durationMs)),
     }
   })
-  const lie = random.pick(["states", "states", "states", "finished", "none"] as const)
   return {
     ...scenario,
     checkpointEveryBatches: scenario.checkpointEveryBatches || 100,
-    stuck: { incidents, lie, operatorAfterMs: random.pick([0, 3000, 6000]) },
+    stuck: stuckPlanOf(incidents, random),
   }
+}
+
+/** Draws the reactions of the liars and the operator. */
+export function stuckPlanOf(incidents: ReadonlyArray<StuckIncident>, random: Random): StuckPlan {
+  const lie = random.pick(["states", "states", "states", "finished", "none"] as const)
+  return { incidents, lie, operatorAfterMs: random.pick([0, 3000, 6000]), isPatient: random.chance(0.6) }
+}
+
+/** The time that an execution takes on each replica, in multiples of the default limit. */
+interface Cost {
+  readonly byReplica: ReadonlyArray<number>
+  /** If set, the other builds take no time. */
+  readonly build?: number
 }
 
 /** Unwinds a protocol's step, as the end of its process would. */
@@ -59,17 +83,21 @@ export class SimulatedStuckCalls {
   readonly #plan: StuckPlan
   readonly #random: Random
   readonly #isLiar: (replica: number) => boolean
-  /** The time that an execution takes on each replica, in multiples of the default limit. Others take none. */
-  readonly #costs = new Map<string, ReadonlyArray<number>>()
+  /** Other executions take no time. */
+  readonly #costs = new Map<string, Cost>()
   /** The replicas whose limit the operator has raised, with the multiple. */
   readonly #limits = new Map<number, number>()
   /** The incidents that strike the next new execution. */
   readonly #armed: Array<StuckIncident["kind"]> = []
   /** The execution that is furthest in the log, of all that any replica has begun. */
   #latest: Execution = { seq: 0, index: 0 }
+  /** The furthest entry that each build has begun. */
+  readonly #latestOfBuild = new Map<number, number>()
   readonly #stuckSinceMs = new Map<string, number>()
-  /** The proof that each replica's next incarnation receives. */
-  readonly #proofs = new Map<number, number | undefined>()
+  /** The furthest entry on which each replica has voted. */
+  readonly #released = new Map<number, number>()
+  /** Each replica's first acknowledged entry since its last sudden end. It can prove what it has released after that. */
+  readonly #acknowledged = new Map<number, number>()
   #starts = 0
 
   constructor(world: World<StateMachineScenario>, plan: StuckPlan, isLiar: (replica: number) => boolean) {
@@ -85,17 +113,21 @@ export class SimulatedStuckCalls {
     build: number,
   ): { readonly watchdog: WatchdogOptions; readonly incarnation: string } {
     const limit = this.#limits.get(replica) ?? 1
-    const records = Array.from(this.#world.disks[replica]?.stuck ?? [], (record) => ({
+    const disk = this.#diskOf(replica)
+    const records = Array.from(disk.stuck, (record) => ({
       ...record,
       isOutdated: record.limit < limit || record.build !== build,
     }))
-    const provenFrom = this.#proofs.get(replica)
-    this.#proofs.delete(replica)
+    const replaced = this.#world.replicas?.[replica]?.protocol
+    const provenFrom = disk.provenFrom ?? replaced?.status.provenFrom
+    if (replaced === undefined && provenFrom === undefined) this.#acknowledged.delete(replica)
+    disk.provenFrom = undefined
     const begin = (running: RunningExecution): void => this.#begin(running, { replica, limit, build })
     return {
       watchdog: {
         records,
-        skipped: this.#world.disks[replica]?.skipped,
+        skipped: disk.skipped,
+        hasAbstained: disk.hasAbstained,
         provenFrom,
         watch: { begin, end: () => undefined },
       },
@@ -104,7 +136,12 @@ export class SimulatedStuckCalls {
   }
 
   /** Runs one step of a replica's protocol, and restarts the replica if its watchdog ends the process. */
-  step(index: number, step: () => ReadonlyArray<ReplicaOutput>): ReadonlyArray<ReplicaOutput> {
+  step(
+    index: number,
+    input: ReplicaInput,
+    step: () => ReadonlyArray<ReplicaOutput>,
+  ): ReadonlyArray<ReplicaOutput> {
+    if (input._tag === "Appended" && !this.#acknowledged.has(index)) this.#acknowledged.set(index, input.seq)
     try {
       return step().filter((output) => this.#observe(index, output))
     } catch (cause) {
@@ -136,22 +173,34 @@ export class SimulatedStuckCalls {
     const { seq, index, type, key, member, round, provenFrom } = running
     if ((seq - this.#latest.seq || index - this.#latest.index) > 0) {
       this.#latest = { seq, index }
-      const kind = this.#armed.shift()
+      const kind = this.#armed[0] === "slow-in-build" ? undefined : this.#armed.shift()
       if (kind !== undefined) this.#strike(kind)
     }
-    const cost = this.#costs.get(formatExecution(running))?.[replica] ?? 0
+    if (seq > (this.#latestOfBuild.get(build) ?? 0)) {
+      this.#latestOfBuild.set(build, seq)
+      if (this.#armed[0] === "slow-in-build") this.#strikeBuild(running, build)
+    }
+    const known = this.#costs.get(formatExecution(running))
+    const cost = (known?.build ?? build) === build ? (known?.byReplica[replica] ?? 0) : 0
     invariant(
       Number.isFinite(round) || Number.isFinite(cost),
       "the watchdog ends every execution that never ends",
     )
     if (cost <= limit * 2 ** round) return
     const record = { seq, index, type, key, member, round, provenFrom, cause: "time", stack: "" } as const
-    const disk = this.#world.disks[replica]
-    if (disk !== undefined)
-      disk.stuck = [{ ...record, limit, build }, ...disk.stuck.filter((one) => one.seq !== seq)]
-    // The extra voter of an upgrade starts again without its disk, so its operator must raise the limit.
-    if (this.#world.replicas[replica]?.replica === SURGE_REPLICA) this.#limits.set(replica, COST_MAX)
+    const disk = this.#diskOf(replica)
+    disk.stuck = [{ ...record, limit, build }, ...disk.stuck.filter((one) => one.seq !== seq)]
+    disk.provenFrom = provenFrom && Math.max(provenFrom, seq)
     throw new ProcessEnded()
+  }
+
+  /** Waits for the first calls of a new build, which often belong to its takeover. */
+  #strikeBuild(execution: Execution, build: number): void {
+    const name = formatExecution(execution)
+    if (build === 0 || this.#costs.has(name)) return
+    this.#armed.shift()
+    this.#world.count("stuck: slow-in-build")
+    this.#costs.set(name, { build, byReplica: this.#world.replicas.map(() => COST_MAX) })
   }
 
   /** Makes the latest execution expensive. Liars and spare replicas often have faster machines. */
@@ -166,20 +215,19 @@ export class SimulatedStuckCalls {
         : random.pick([1.02, 1.02, 3, COST_MAX])
     }
     this.#world.count(`stuck: ${kind}`)
-    this.#costs.set(
-      formatExecution(this.#latest),
-      replicas.map((_, replica) => costOn(replica)),
-    )
+    this.#costs.set(formatExecution(this.#latest), {
+      byReplica: replicas.map((_, replica) => costOn(replica)),
+    })
   }
 
   /** Restarts every replica on a machine that is too slow for a call that may have been answered. */
   #slowDownMachines(): void {
     if (this.#costs.has(formatExecution(this.#latest))) return
     this.#strike("slower-machines")
-    const isWatchdog = this.#random.chance(0.3) // of another partition in the same process
+    const keepsProofs = this.#random.chance(0.3)
     for (const [index, replica] of this.#world.replicas.entries()) {
       if (!replica.isUp) continue
-      if (isWatchdog) this.#proofs.set(index, replica.protocol?.status.provenFrom)
+      if (keepsProofs) replica.stop()
       this.#restart(index)
     }
   }
@@ -193,20 +241,29 @@ export class SimulatedStuckCalls {
 
   /** Moves a replica that has just made a statement to a faster machine, without the watchdog's records. */
   #move(index: number, execution: Execution): void {
-    const [disk, name] = [this.#world.disks[index], formatExecution(execution)]
-    const costs = this.#costs.get(name)
-    if (disk === undefined || costs === undefined || !this.#world.replicas[index]?.isUp) return
+    const name = formatExecution(execution)
+    const cost = this.#costs.get(name)
+    if (cost === undefined || !this.#world.replicas[index]?.isUp) return
     this.#world.count("stuck: a voter forgets its statement")
-    Object.assign(disk, { stuck: [], skipped: [] })
-    if (Number.isFinite(costs[index])) this.#costs.set(name, costs.with(index, 0))
+    this.#diskOf(index).forgetWatchdog()
+    if (Number.isFinite(cost.byReplica[index]))
+      this.#costs.set(name, { ...cost, byReplica: cost.byReplica.with(index, 0) })
     this.#restart(index)
   }
 
   /** Lets the liars answer a correct replica's statement. Returns false to suppress the output. */
   #observe(index: number, output: ReplicaOutput): boolean {
     const { lie } = this.#plan
+    if (output._tag === "Send" && this.#plan.incidents.length > 0) this.#noteVote(index, output.bytes)
+    if (output._tag === "Abstain" && output.execution !== undefined)
+      this.#world.count("stuck: a voter abstains")
     if (output._tag !== "Append") return true
     const entry = STATE_MACHINE_ENTRIES.decode(output.bytes)
+    if (entry._tag === "Stuck" && entry.isProven && !this.#diskOf(index).wasRolledBack)
+      invariant(
+        entry.execution.seq > (this.#released.get(index) ?? 0),
+        "a replica has no proof for an entry that it has released",
+      )
     const { scenario, schedule, healedAtMs } = this.#world
     // A group that masks liars counts a replica that forgets its statement among them.
     const mayForget = scenario.faultModel === "crash" && scenario.faults > 0 && healedAtMs === 0
@@ -237,6 +294,11 @@ export class SimulatedStuckCalls {
     return true
   }
 
+  #noteVote(index: number, bytes: Uint8Array): void {
+    const seq = unlessMalformed(() => decodeVoteStatement(decodeVote(bytes).statement))?.seq ?? 0
+    this.#released.set(index, Math.max(seq, this.#released.get(index) ?? 0))
+  }
+
   /** The operator looks for replicas that have been stuck for long. After the faults, it also lifts the quarantine. */
   #poll(): void {
     const { replicas, schedule, log, healedAtMs, isOver } = this.#world
@@ -254,12 +316,29 @@ export class SimulatedStuckCalls {
     const sinceMs = this.#stuckSinceMs.get(name) ?? nowMs
     this.#stuckSinceMs.set(name, sinceMs)
     if (nowMs - sinceMs < this.#plan.operatorAfterMs) return
-    const cost = this.#costs.get(name)?.[replica] ?? 0
+    const { byReplica = [], build } = this.#costs.get(name) ?? {}
+    const cost = byReplica[replica] ?? 0
+    const isStuckEverywhere = build !== undefined || !Number.isFinite(cost)
+    if (this.#plan.isPatient === true && isStuckEverywhere && this.#canVotersSkip(stuck)) return
     if (Number.isFinite(cost) && this.#limits.has(replica)) return
     this.#world.count(`stuck: an operator ${Number.isFinite(cost) ? "raises the limit" : "skips"}`)
     if (!Number.isFinite(cost)) return this.#append(encodeSkip(stuck))
     this.#limits.set(replica, COST_MAX)
     this.#restart(replica)
+  }
+
+  /** Judges by what has happened to the voters that the verdict lacks, and not by the proofs that they claim. */
+  #canVotersSkip({ seq, missing, unproven }: StuckStatus): boolean {
+    return this.#world.replicas.every(({ replica, isRetired, halts }, index) => {
+      if (!missing.includes(replica) && !unproven.includes(replica)) return true
+      const isFaulty = isRetired || halts.length > 0 || this.#isLiar(index)
+      const hasProof = (this.#acknowledged.get(index) ?? seq) < seq && (this.#released.get(index) ?? 0) < seq
+      return !isFaulty && hasProof
+    })
+  }
+
+  #diskOf(index: number): SimulatedDisk {
+    return this.#world.disks[index] as SimulatedDisk // each replica has one
   }
 
   #append(bytes: Uint8Array): void {

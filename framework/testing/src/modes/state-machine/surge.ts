@@ -55,7 +55,7 @@ export class SimulatedSurgeVoter {
     const { loss } = this.#plan
     if (this.#isLost && loss?.recovery === "remove") return this.remove(proceed)
     const replica = this.#replica
-    if (this.build !== build || !replica.isUp) {
+    if (this.build !== build || this.#hasFailed) {
       this.#discard()
       this.build = build
       replica.start()
@@ -72,8 +72,8 @@ export class SimulatedSurgeVoter {
     // After a loss at this step, the operator begins the step again.
     const whenReady = (role: string | undefined, next: () => void): void =>
       this.#poll(
-        () => !replica.isUp || isReadyAs(role),
-        () => (replica.isUp ? next() : this.prepare(restart, build, proceed)),
+        () => this.#hasFailed || isReadyAs(role),
+        () => (this.#hasFailed ? this.prepare(restart, build, proceed) : next()),
       )
     whenReady(undefined, () => this.#changeRoster("add", () => whenReady("voter", begin)))
   }
@@ -113,6 +113,11 @@ export class SimulatedSurgeVoter {
   #poll(isDone: () => boolean, proceed: () => void): void {
     if (isDone()) return proceed()
     this.#world.schedule.after(POLL_INTERVAL_MS, "the operator looks", () => this.#poll(isDone, proceed))
+  }
+
+  /** The operator's command restarts a voter that its watchdog has ended. */
+  get #hasFailed(): boolean {
+    return !this.#replica.isUp && this.#world.disks[this.index]?.stuck.length === 0
   }
 
   get #replica(): SimulatedReplica {
