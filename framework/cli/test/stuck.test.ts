@@ -83,7 +83,7 @@ describe("lockstep status and doctor", () => {
       problems: [expect.stringMatching(/stuck at 18\/0 on r0, r1: .* no statement from r2/)],
     })
     expect(groupOf(stuck, {}, {}).health).toBe("degraded")
-    expect(doctorOn(groupOf(stuck, stuck, {}))).toMatchObject({
+    expect(doctorOn(groupOf(stuck, stuck))).toMatchObject({
       result: "failed",
       findings: [{ remedy: expect.stringContaining("start r2") }],
     })
@@ -96,9 +96,34 @@ describe("lockstep status and doctor", () => {
   })
 
   it("say when only an operator can decide", () => {
-    const [notice] = stuckNoticesOf(groupOf({ stuck: { ...STUCK, unproven: ["r1"], finished: ["r2"] } }))
-    expect(notice?.found).toMatch(/r1 may have finished the call before a restart, .* claim from r2/)
+    const [notice] = stuckNoticesOf(groupOf({ stuck: { ...STUCK, unproven: ["r1"] } }))
+    expect(notice?.found).toContain("r1 may have finished the call before a restart")
     expect(notice?.remedy).toContain("the voters cannot decide, so run lockstep skip")
+  })
+
+  it.each([
+    [{ missing: ["r2"] }, /^wait a minute .* if r2 still states nothing then, run lockstep skip/],
+    [{ missing: ["surge"] }, /^wait a minute .* run lockstep skip/],
+    [
+      { missing: ["r2"], finished: ["r2"] },
+      /^raise .*watchdogCpuMsMax .* restart r0; if the call never ends/,
+    ],
+    [{ missing: ["r2"], finished: ["r2"], cause: "memory" }, /^raise the replicas' memory .* restart r0;/],
+    [{ unproven: ["r0"], cause: "crash" }, /says what it risks$/],
+  ])("print the remedy that works for %j", (change, remedy) => {
+    const [notice] = stuckNoticesOf(groupOf({ stuck: { ...STUCK, ...change } }, {}, {}))
+    expect(notice?.remedy).toMatch(remedy)
+  })
+
+  it("name a method once, whatever the number of its partitions", () => {
+    const quarantine = [{ ...METHOD, strikes: 2 }]
+    expect(describeQuarantines(groupOf({ quarantine }, { partition: 1, quarantine }))).toMatchObject([
+      {
+        found: expect.stringMatching(
+          /^in partitions 0, 1, Report.count .* all actors of the class on r0, r1 until/,
+        ),
+      },
+    ])
   })
 
   it("warn of a quarantine, with its scope and end", () => {

@@ -1,3 +1,4 @@
+import { SURGE_REPLICA } from "@lockstep/core"
 import {
   formatExecution,
   type QuarantineStatus,
@@ -11,6 +12,8 @@ export interface StuckCall extends StuckStatus {
   readonly partition: number
   /** The replicas that report it. */
   readonly replicas: ReadonlyArray<string>
+  /** Those of `missing` that do not respond. */
+  readonly silent: ReadonlyArray<string>
 }
 
 /** A stuck call or a method in quarantine, in words. The texts contain users' keys and code, and are not escaped. */
@@ -23,8 +26,14 @@ export interface StuckNotice {
 
 type Reports = Pick<GroupStatusSnapshot, "replicas">
 
-export const SLOW_CALL_ADVICE =
-  "if the call is merely slow, raise the manifest's watchdogCpuMsMax (LOCKSTEP_WATCHDOG_CPU_MS_MAX) and restart the replicas instead"
+/** The ways to raise the limit that a call has exceeded. */
+const RAISE = {
+  time: "raise the manifest's watchdogCpuMsMax (LOCKSTEP_WATCHDOG_CPU_MS_MAX)",
+  memory: "raise the replicas' memory (--max-old-space-size, and the container's limit)",
+  crash: undefined,
+}
+
+export const SLOW_CALL_ADVICE = `if the call would end, ${RAISE.time} or the replicas' memory, and restart the replicas instead`
 
 /** Returns each call that some replica reports as stuck, in the order of the partitions and their logs. */
 export function stuckCallsOf({ replicas }: Reports): ReadonlyArray<StuckCall> {
@@ -37,7 +46,8 @@ export function stuckCallsOf({ replicas }: Reports): ReadonlyArray<StuckCall> {
       const { replica: _, ...call } = same.reduce((best, one) =>
         best.stack === "" && one.type !== "" ? one : best,
       )
-      return { ...call, replicas: same.map(({ replica }) => replica) }
+      const silent = call.missing.filter((name) => replicas.every(({ replica }) => replica !== name))
+      return { ...call, silent, replicas: same.map(({ replica }) => replica) }
     },
   ).toSorted((a, b) => a.partition - b.partition || a.seq - b.seq || a.index - b.index)
 }
@@ -54,40 +64,48 @@ export function describeStuckCall(call: StuckCall): StuckNotice {
   ].filter((reason) => reason !== false)
   const why =
     reasons.length === 0 ? "" : `. The voters have not skipped it, because ${reasons.join(", and ")}`
-  const skip = "run lockstep skip, which says what it risks"
-  const remedy =
-    unproven.length > 0
-      ? `the voters cannot decide, so ${skip}`
-      : missing.length > 0
-        ? `start ${missing.join(", ")} if necessary, and wait for the voters to skip the call; if that fails, ${skip}`
-        : `wait for the voters to skip the call; if they do not, ${skip}`
   return {
     found: `partition ${partition} is stuck at ${formatExecution(call)} on ${replicas.join(", ")}: ${name} has ${describeStuckCause(cause)}${why}`,
-    remedy: cause === "time" ? `${remedy}; ${SLOW_CALL_ADVICE}` : remedy,
+    remedy: remedyOf(call),
     stack: framesOf(call.stack),
   }
 }
 
-/** Describes each method in quarantine once for each partition, with the latest end that a replica reports. */
+function remedyOf({ cause, replicas, missing, silent, unproven, finished }: StuckCall): string {
+  const skip = "run lockstep skip, which says what it risks"
+  const raise = RAISE[cause]
+  if (finished.length > 0 && raise !== undefined)
+    return `${raise} and restart ${replicas.join(", ")}; if the call never ends, ${skip}`
+  const advice =
+    raise === undefined ? "" : `; if the call would end, ${raise} and restart the replicas instead`
+  // Nobody can start the temporary voter of an upgrade that has ended.
+  const down = silent.filter((name) => name !== SURGE_REPLICA)
+  if (unproven.length > 0) return `the voters cannot decide, so ${skip}${advice}`
+  if (down.length > 0)
+    return `start ${down.join(", ")} with the same data directory, and the voters skip the call; if that is impossible, ${skip}${advice}`
+  const doubt = missing.length > 0 ? `if ${missing.join(", ")} still states nothing then` : "if they do not"
+  return `wait a minute for the voters to skip the call; ${doubt}, ${skip}${advice}`
+}
+
+/** Describes each method in quarantine once for each scope, with the latest end that a replica reports. */
 export function describeQuarantines({ replicas }: Reports): ReadonlyArray<StuckNotice> {
   const all = replicas.flatMap(({ replica, partitions }) =>
     partitions.flatMap(({ partition, quarantine = [] }) =>
-      quarantine.map((method) => ({
-        ...method,
-        replica,
-        subject: `in partition ${partition}, ${method.type}.${method.member} is in quarantine for ${scopeOf(method)}`,
-      })),
+      quarantine.map((method) => ({ ...method, replica, partition })),
     ),
   )
   return Array.from(
-    Map.groupBy(all, ({ subject }) => subject),
+    Map.groupBy(all, (one) => `${one.type}.${one.member} is in quarantine for ${scopeOf(one)}`),
     ([subject, same]) => {
+      const partitions = [...new Set(same.map(({ partition }) => partition))].toSorted((a, b) => a - b)
+      const where = `in partition${partitions.length > 1 ? "s" : ""} ${partitions.join(", ")}`
+      const names = [...new Set(same.map(({ replica }) => replica))].join(", ")
       const end = new Date(Math.max(...same.map(({ untilMs = Infinity }) => untilMs)))
       const until = Number.isNaN(end.getTime())
         ? "for a period that has not begun"
         : `until ${end.toISOString()}`
       return {
-        found: `${subject} on ${same.map(({ replica }) => replica).join(", ")} ${until}, because a call was stuck`,
+        found: `${where}, ${subject} on ${names} ${until}, because a call was stuck`,
         remedy:
           "correct the method; the quarantine ends by itself or with a new build; lockstep skip --lift ends it now",
         stack: framesOf(same.find(({ stack }) => stack)?.stack),
