@@ -1,8 +1,10 @@
 import { blockerIn } from "@lockstep/operator"
+import { describeStuckCall, stuckCallsOf } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { partitionReportIn } from "@lockstep/runtime"
 import { activeBuildIdsOf, describeUnreadyReplicas, findReplicaReport } from "../deployment/readiness.ts"
 import { print } from "../subcommand.ts"
+import { printable } from "../terminal.ts"
 import type { GroupWatch, SurveyedGroup } from "./group-watch.ts"
 import { type GroupUpgrade, previousReleaseOf, runsTarget } from "./plan.ts"
 import type { Restarter } from "./restart.ts"
@@ -162,9 +164,15 @@ function independentOf(
 function describeAvailability({ group, survey }: SurveyedGroup): ReadonlyArray<string> {
   const { names, classes } = group.deployment
   if (classes.mode.traits.decides !== "votes") return []
-  const executesIn = (partition: number) => (name: string) =>
-    names.includes(name) &&
-    partitionReportIn(findReplicaReport(name, survey), partition)?.build?.executes === true
+  const [stuck] = stuckCallsOf(survey).map(describeStuckCall)
+  if (stuck !== undefined)
+    return [
+      `${group.label}The group cannot serve all calls: ${printable(stuck.found)}. First ${stuck.remedy}.`,
+    ]
+  const executesIn = (partition: number) => (name: string) => {
+    const { build, caughtUp } = partitionReportIn(findReplicaReport(name, survey), partition) ?? {}
+    return names.includes(name) && build?.executes === true && caughtUp === true
+  }
   const length = Math.min(
     ...survey.rosters.map(({ voters }, index) => voters.filter(executesIn(index)).length),
   )

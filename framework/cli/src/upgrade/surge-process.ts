@@ -20,41 +20,65 @@ const LogLineSchema = z.object({
   detail: z.string().optional(),
 })
 
-/** The replica program as a child process, with the name `surge` and a temporary data folder. */
+/**
+ * The replica program as a child process, with the name `surge` and a temporary data folder. It is restarted after a
+ * stuck call, because the voters cannot skip that call without it.
+ */
 export class SurgeProcess {
   /** Why the process cannot vote. Undefined while it may. */
   failure: string | undefined
-  readonly #child: ChildProcess
+  #child: ChildProcess | undefined
+  #isStopping = false
   readonly #folder = mkdtempSync(join(tmpdir(), "lockstep-surge-"))
-  readonly #closed: Promise<void>
+  readonly #program: string
+  readonly #env: NodeJS.ProcessEnv
+  #ended: Promise<void> | undefined
 
   constructor(target: UpgradeTarget, groups: ReadonlyArray<string>) {
-    this.#child = spawn(process.execPath, [target.replicaProgram], {
-      // The child leaves its groups when the IPC channel closes, however this process ends.
-      stdio: ["ignore", "pipe", "inherit", "ipc"],
-      env: {
-        ...inheritedEnvironment(),
-        ...environmentOf(target, this.#folder),
-        LOCKSTEP_GROUPS: groups.join(),
-      },
-    })
-    const stdout = this.#child.stdout as Readable // a pipe, see above
-    createInterface({ input: stdout }).on("line", (line) => void (this.failure ??= failureIn(line)))
-    this.#child.on("error", ({ message }) => void (this.failure ??= message))
-    this.#closed = new Promise((resolve) =>
-      this.#child.once("close", (code, signal) => {
-        this.failure ??= `it exited with ${code ?? signal}`
-        resolve()
-      }),
-    )
+    this.#program = target.replicaProgram
+    this.#env = {
+      ...inheritedEnvironment(),
+      ...environmentOf(target, this.#folder),
+      LOCKSTEP_GROUPS: groups.join(),
+    }
   }
 
-  /** Lets the process leave its groups, and deletes its data. */
+  start(): void {
+    this.#isStopping = false
+    this.#ended = this.#supervise()
+  }
+
+  async #supervise(): Promise<void> {
+    // The child leaves its groups when the IPC channel closes, however this process ends.
+    const child = (this.#child = spawn(process.execPath, [this.#program], {
+      stdio: ["ignore", "pipe", "inherit", "ipc"],
+      env: this.#env,
+    }))
+    const stdout = child.stdout as Readable // a pipe, see above
+    let isStuck = false
+    createInterface({ input: stdout }).on("line", (line) => {
+      const { event = "", error, detail } = eventIn(line) ?? {}
+      isStuck ||= event === "stuck"
+      if (FATAL_EVENTS.has(event)) this.failure ??= error ?? detail ?? event
+    })
+    child.on("error", ({ message }) => void (this.failure ??= message))
+    const end = await new Promise((resolve) => child.once("close", (code, signal) => resolve(code ?? signal)))
+    if (this.#isStopping) return
+    if (isStuck && this.failure === undefined) return this.#supervise()
+    this.failure ??= `it exited with ${String(end)}`
+  }
+
+  /** Lets the process leave its groups. It can start again with its data. */
   async stop(): Promise<void> {
-    this.#child.kill("SIGTERM")
-    const timer = setTimeout(() => this.#child.kill("SIGKILL"), STOP_TIMEOUT_MS)
-    await this.#closed
+    this.#isStopping = true
+    this.#child?.kill("SIGTERM")
+    const timer = setTimeout(() => this.#child?.kill("SIGKILL"), STOP_TIMEOUT_MS)
+    await this.#ended
     clearTimeout(timer)
+  }
+
+  async discard(): Promise<void> {
+    await this.stop()
     rmSync(this.#folder, { recursive: true, force: true })
   }
 }
@@ -78,10 +102,9 @@ function environmentOf(
   return replicaEnvironment(own, { name: SURGE_NAME, module: actorsModule, data, key, ca })
 }
 
-function failureIn(line: string): string | undefined {
+function eventIn(line: string): z.infer<typeof LogLineSchema> | undefined {
   try {
-    const { event, error, detail } = LogLineSchema.parse(JSON.parse(line))
-    return FATAL_EVENTS.has(event) ? (error ?? detail ?? event) : undefined
+    return LogLineSchema.parse(JSON.parse(line))
   } catch {
     return undefined // an actor's own output
   }

@@ -1,5 +1,6 @@
 import { existsSync } from "node:fs"
-import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { SURGE_REPLICA } from "@lockstep/core"
+import { type GroupStatusSnapshot, stuckCallsOf } from "@lockstep/operator/readers"
 import { errorMessageOf, formatCountOf } from "@lockstep/operator/text"
 import { isClassShapeArray, type ReplicaReport, replicaSupports } from "@lockstep/runtime"
 import { describeUnreadyReplicas, findReplicaReport } from "../deployment/readiness.ts"
@@ -42,6 +43,7 @@ export class SurgeVoter {
       printStderr(`Starting ${SURGE_NAME}, a temporary voter of the new build, on this machine.`)
       const names = groups.map(({ deployment }) => deployment.manifest.group)
       this.#process = new SurgeProcess(this.#target, names)
+      this.#process.start()
       await this.#waitUntil(groups, describeUnreadySurge)
       this.#joined = groups
       await Promise.all(groups.map((group) => setVoters(group, [...group.deployment.names, SURGE_NAME])))
@@ -69,7 +71,7 @@ export class SurgeVoter {
     printStderr(
       `Continuing without the temporary voter, which has failed: ${this.#process.failure}. ${PAUSE}`,
     )
-    await this.#stop()
+    await this.#discard()
   }
 
   /** After a failed rollout, keeps the voter running for as long as a group cannot serve calls without it. */
@@ -93,7 +95,37 @@ export class SurgeVoter {
    * The voter stops first, because it then helps to checkpoint the last results that it voted for.
    */
   async leave(): Promise<ReadonlyArray<string>> {
-    await this.#stop()
+    const joined = this.#joined
+    let failures: ReadonlyArray<string>
+    do {
+      await this.#process?.stop()
+      failures = await this.#removeFromRosters()
+    } while (await this.#helpToSkip(joined).catch(() => false)) // an interruption ends the wait
+    await this.#discard()
+    return failures
+  }
+
+  /** A call that was logged before the removal cannot be skipped without the voter. Returns true if it has run again. */
+  async #helpToSkip(groups: ReadonlyArray<GroupUpgrade>): Promise<boolean> {
+    let isAwaited = false
+    const awaitService = (until: () => boolean): Promise<string | undefined> =>
+      this.#watch.waitFor((all) => {
+        const waiting = all.filter((one) => groups.includes(one.group) && !servesWithoutSurge(one))
+        isAwaited = waiting.some(({ survey }) =>
+          stuckCallsOf(survey).some(({ missing }) => missing.includes(SURGE_REPLICA)),
+        )
+        return waiting.length === 0 || until() ? [] : ["a group does not serve"]
+      })
+    const own = this.#process
+    if (own === undefined || own.failure !== undefined || groups.length === 0) return false
+    await awaitService(() => isAwaited)
+    if (!isAwaited) return false
+    printStderr(`Starting ${SURGE_NAME} again, because the voters need it to skip a stuck call.`)
+    own.start()
+    return (await awaitService(() => own.failure !== undefined)) === undefined
+  }
+
+  async #removeFromRosters(): Promise<ReadonlyArray<string>> {
     const failures = await Promise.all(
       this.#joined.map((group) =>
         setVoters(group, group.deployment.names).then(
@@ -106,10 +138,10 @@ export class SurgeVoter {
     return failures.flat()
   }
 
-  async #stop(): Promise<void> {
+  async #discard(): Promise<void> {
     const running = this.#process
     this.#process = undefined
-    await running?.stop()
+    await running?.discard()
   }
 
   async #waitUntil(
