@@ -61,10 +61,10 @@ it("keeps the log of erased actors until replicas have copied it, and rebuilds t
   await expect.poll(counts, SOON).toEqual([2, 2, 2])
   // A replica that has not stored the last checkpoint would erase an actor after its restart, and save it.
   const holders = async () => {
-    const all = await readAttestations(connection, { group: GroupName("main"), partition: Partition(0) }, 1)
-    return new Set(
-      all.flatMap(({ durable, seq, replica }) => (durable && seq > beforeLastCall ? replica : [])),
-    )
+    const [found, log] = [new Set<string>(), { group: GroupName("main"), partition: Partition(0) }]
+    for await (const { durable, seq, replica } of readAttestations(connection, log, 1))
+      if (durable && seq > beforeLastCall) found.add(replica)
+    return found
   }
   await expect.poll(holders, SOON).toEqual(new Set(group.names))
   isMixed = false

@@ -100,6 +100,7 @@ export {
   type ServerLogCopyState,
   streamReportRequestOf,
 } from "./log/copies.ts"
+export { type LogSearch, type LogWindow, searchLog } from "./log/search.ts"
 export { readEnvelopes } from "./log/envelopes.ts"
 export { serverWatchOf } from "./log/server-watch.ts"
 export {

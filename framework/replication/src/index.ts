@@ -151,7 +151,7 @@ export type { OverwrittenValue, ReplicaEvent } from "./protocol/event.ts"
 export type { HaltReport } from "./protocol/halt.ts"
 export type { ExecutionWitness, StoredActors } from "./protocol/inspection.ts"
 export { type ClientLimits, DEFAULT_CLIENT_LIMITS } from "./protocol/limits.ts"
-export type { LogCursorPosition } from "./protocol/log.ts"
+export type { LogCursorPosition, LogOutput } from "./protocol/log.ts"
 export type { ChannelInput, ChannelOutput } from "./protocol/messaging.ts"
 export type {
   ClientCounts,

@@ -15,7 +15,7 @@ import { type DoctorObservation } from "./finding.ts"
 /** The truncation service looks at the logs every 5 s. After this long without a sign of it, it is absent. */
 const IDLE_MS_MAX = 20_000
 const POLL_INTERVAL_MS = 500
-/** The service reads a log before it truncates it. It reads one of this size well within the idle time. */
+/** A service of 0.2.0 reads a log before it truncates it. It reads one of this size well within the idle time. */
 const SMALL_LOG_BYTES_MAX = 128 * 1024 ** 2
 
 interface DueLog extends LogReading {
@@ -65,8 +65,8 @@ export async function checkTruncation(
 }
 
 /**
- * Tracks the consumers that read old entries of the due logs, as the service does before it truncates. Reading
- * a large log takes minutes.
+ * Tracks the consumers that read old entries of the due logs, as a service of 0.2.0 does before it truncates.
+ * Reading a large log takes minutes.
  */
 class TruncationActivity implements Disposable {
   /** Whether the servers report their consumers. */

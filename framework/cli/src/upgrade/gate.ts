@@ -2,7 +2,7 @@ import { inspect } from "node:util"
 import { type Action, WrongBuild } from "@lockstep/actor"
 import { decode, GroupName, type Outcome, Partition } from "@lockstep/core"
 import { describeGroup } from "@lockstep/nats"
-import { PreUpgradeCheckRunner } from "@lockstep/operator"
+import { PreUpgradeCheckRunner, readCertificates } from "@lockstep/operator"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import type { OutcomeDifference, BuildVerifierStatus } from "@lockstep/replication"
 import { type CandidateBuild, until, TrialOverrun, partitionReportIn } from "@lockstep/runtime"
@@ -203,7 +203,15 @@ async function findStartPositions(deployment: Deployment): Promise<ReadonlyArray
       : ["no replica is executing calls with the code version (build) that the group is set to run"]
   })
   if (obstacles !== undefined) throw new Error(obstacles)
-  return found
+  // One replica that lags or lies would have the whole log read.
+  const { connection, classes, manifest } = deployment
+  return await Promise.all(
+    found.map(async (from, index) => {
+      const log = { group: GroupName(manifest.group), partition: Partition(index) }
+      const { certificates } = await readCertificates(connection, log, classes.mode, from)
+      return Math.max(from, certificates.durable?.seq ?? 0)
+    }),
+  )
 }
 
 type PartitionDifference = { readonly first: OutcomeDifference; readonly partition: number }

@@ -33,19 +33,17 @@ export async function readSchemaUpgradesFromLog(
 }
 
 /**
- * Returns the attestations in the log from position `fromSeq` on. An attestation is an entry in which a
+ * Iterates over the attestations in the log from position `fromSeq` on. An attestation is an entry in which a
  * replica reports the digest of its state at a checkpoint. Skips an attestation if its author is not the
  * replica that it names. Rejects with LogUnavailable if the log cannot be read.
  */
-export async function readAttestations(
+export async function* readAttestations(
   connection: Connection,
   log: LogRef,
   fromSeq: number,
-): Promise<ReadonlyArray<Attestation>> {
-  const found: Array<Attestation> = []
+): AsyncGenerator<Attestation> {
   const stream = streamName(log.group, log.partition)
   const subject = attestationsSubject(log.group, log.partition)
   for await (const { envelope, source } of readEnvelopes(connection, { stream, subject, fromSeq }))
-    if (envelope._tag === "Attestation" && source === `replica.${envelope.replica}`) found.push(envelope)
-  return found
+    if (envelope._tag === "Attestation" && source === `replica.${envelope.replica}`) yield envelope
 }

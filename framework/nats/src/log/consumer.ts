@@ -85,7 +85,7 @@ export class LogConsumerPool {
     // A damaged copy is worse than a slow one.
     const isChoice = this.#hosts.some((host) => !hosts.includes(host) && !this.#suspects.includes(host))
     this.#slowHosts = isChoice ? hosts : []
-    if (this.#slowHosts.includes(this.#spare?.host ?? "")) this.#dropSpare()
+    if (this.#slowHosts.includes(this.#spare?.host ?? "")) this.dropSpare()
   }
 
   /**
@@ -94,7 +94,7 @@ export class LogConsumerPool {
    */
   markSuspect(host: string): void {
     this.#suspects = [...this.#suspects.filter((other) => other !== host), host]
-    if (this.#spare?.host === host) this.#dropSpare()
+    if (this.#spare?.host === host) this.dropSpare()
   }
 
   /**
@@ -108,7 +108,7 @@ export class LogConsumerPool {
       this.#spare = undefined
       return { ...spare, isNew: false }
     }
-    this.#dropSpare() // the spare starts after `fromSeq`
+    this.dropSpare() // the spare starts after `fromSeq`
     // If every server is suspect, avoid only the most recent suspect.
     if (this.#hosts.every((host) => this.#suspects.includes(host))) this.#suspects = this.#suspects.slice(-1)
     const consumer = await this.#createAvoiding(fromSeq, INACTIVE_MS_MAX, [
@@ -126,6 +126,17 @@ export class LogConsumerPool {
   /** Creates a consumer of the leader's copy. Rejects if the log has no leader. */
   async takeOnLeader(fromSeq: number, leader: string): Promise<LogConsumer> {
     return { ...(await this.#create(fromSeq, INACTIVE_MS_MAX, ON_LEADER)), host: leader }
+  }
+
+  /**
+   * Creates a consumer of some subjects, which have `pending` entries. It reads the leader's copy, because nothing would
+   * show that a follower lacks the last of them.
+   */
+  takeFiltered(
+    fromSeq: number,
+    subjects: ReadonlyArray<string>,
+  ): Promise<LogConsumer & { readonly pending: number }> {
+    return this.#create(fromSeq, INACTIVE_MS_MAX, { ...ON_LEADER, filter_subjects: subjects })
   }
 
   /**
@@ -159,12 +170,12 @@ export class LogConsumerPool {
     try {
       const spare = await this.#createAvoiding(fromSeq, 2 * SPARE_MS_MAX, unwanted)
       if (this.#isClosed || unwanted.includes(spare.host ?? avoidHost)) return this.delete(spare)
-      this.#dropSpare()
+      this.dropSpare()
       this.#spare = { ...spare, sinceMs: performance.now() }
     } catch (cause) {
       if (!(cause instanceof ConsumerLimitReached)) return // retried on a later call
       // Free the slot: another reader may have no consumer at all.
-      this.#dropSpare()
+      this.dropSpare()
       this.#spareTriedAtMs = nowMs + SPARE_PAUSE_MS
     }
   }
@@ -178,10 +189,11 @@ export class LogConsumerPool {
 
   close(): void {
     this.#isClosed = true
-    this.#dropSpare()
+    this.dropSpare()
   }
 
-  #dropSpare(): void {
+  /** Deletes the spare, for a reader that skips entries which the spare would deliver. */
+  dropSpare(): void {
     if (this.#spare !== undefined) this.delete(this.#spare)
     this.#spare = undefined
   }

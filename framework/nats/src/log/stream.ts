@@ -26,6 +26,7 @@ export async function readStreamState(
   readonly authority?: string
   readonly firstSeq: number
   readonly lastSeq: number
+  readonly bytes: number
   readonly roster: Roster
   readonly rosterSince: number | undefined
   /** The group's number of partitions. Only that of its first log is current. */
@@ -47,7 +48,7 @@ export async function readStreamState(
   readonly followers: ReadonlyArray<LogFollower>
 }> {
   const info = await (await jetStreamManagerOf(connection)).streams.info(stream)
-  const { first_seq: firstSeq, last_seq: lastSeq } = info.state
+  const { first_seq: firstSeq, last_seq: lastSeq, bytes } = info.state
   const { metadata } = info.config
   const { roster, since: rosterSince } = parseRosterMetadata(metadata)
   const identity = parseLogIdentity(metadata)
@@ -55,6 +56,7 @@ export async function readStreamState(
     ...identity,
     firstSeq,
     lastSeq,
+    bytes,
     roster,
     rosterSince,
     partitions: Number(metadata?.[PARTITIONS_METADATA_KEY] ?? 0),

@@ -22,6 +22,8 @@ export interface LogInfo {
   readonly logId: string
   readonly firstSeq: number
   readonly lastSeq: number
+  /** The total size of the entries. */
+  readonly bytes: number
   readonly roster: Roster
   readonly rosterSince: number | undefined
 }
@@ -380,6 +382,7 @@ class PushTail implements LogTail {
       this.#handlers.onLogInfo(found)
       if (attempt !== this.#attempt) return
       const fromSeq = Math.max(1, this.#from())
+      if (fromSeq > this.#arrivedSeq + 1) this.#consumers.dropSpare()
       const executedSeq = this.#executedSeq?.()
       const consumer =
         isClustered &&

@@ -2,18 +2,20 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import {
+  append as appendAs,
   type Cluster,
   type Connection,
   createGroup,
   describeGroup,
   findFreePorts,
   openConnection,
+  searchLog,
   type Server,
   startCluster,
   startServer,
 } from "@lockstep/nats"
 import { createGroup as create } from "lockstep"
-import { GroupName, Partition, ReplicaId } from "@lockstep/core"
+import { type Entry, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { jetstreamManager } from "@nats-io/jetstream"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { DEVELOPMENT_CONFIG } from "../../src/dev-server/development.ts"
@@ -51,14 +53,14 @@ afterAll(async () => {
   rmSync(folder, { recursive: true, force: true })
 })
 
-async function makeLog(name: string): Promise<Log> {
+async function makeLog(name: string, maxBytes = 1024 ** 2): Promise<Log> {
   const group = GroupName(name)
   await createGroup(connection, {
     group,
     replicas: [ReplicaId("r0")],
     partitions: 1,
     checkpointEveryBatches: 1000,
-    log: { copies: 3, maxBytes: 1024 ** 2, maxEntryBytes: 64 * 1024 },
+    log: { copies: 3, maxBytes, maxEntryBytes: 64 * 1024 },
     environment: "development",
     accept: [],
   })
@@ -122,6 +124,27 @@ describe("a log on three servers", () => {
     await create({ ...given, log: { ...log, copies: 3 } })
     const { streams } = await jetstreamManager(connection.nats)
     expect((await streams.info("LOG_copied_0")).config.num_replicas).toBe(3)
+  })
+
+  it("is searched from its end, without the callers' entries and no further than needed", async () => {
+    const log = await makeLog("searched", 16 * 1024 ** 2)
+    const call = appending(log)
+    // More data than a server delivers without flow-control replies.
+    for (let i = 0; i < 100; i++) {
+      await appendAs(connection, { ...log, writer: { replica: ReplicaId("r0") } }, Buffer.alloc(60_000))
+      await call("call")
+    }
+    const readFrom = async (needed: number | undefined): Promise<ReadonlyArray<number>> => {
+      const begin = (seqs: Array<number> = []) => ({
+        seqs,
+        read: (entries: ReadonlyArray<Entry>) => void seqs.push(...entries.map(({ seq }) => seq)),
+      })
+      return (await searchLog(connection, log, { begin: () => begin(), neededFrom: () => needed })).reader
+        .seqs
+    }
+    const all = Array.from({ length: 100 }, (_, i) => 2 * i + 1)
+    expect(await readFrom(undefined)).toEqual(all)
+    expect(await readFrom(101)).toEqual(all.slice(50))
   })
 
   it("is read from another copy whenever the current one is suspect", async () => {

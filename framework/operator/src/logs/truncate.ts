@@ -41,7 +41,7 @@ export interface TruncatedLog {
 
 /**
  * Removes the log entries that no replica needs. These are the entries before the latest checkpoint that
- * enough replicas have persisted. The function finds that checkpoint by reading the log, in which replicas
+ * enough replicas have persisted. The function finds that checkpoint at the end of the log, in which replicas
  * report their checkpoints. If there is no such checkpoint, nothing is removed.
  *
  * Run this function periodically with operator permissions: publish on `$JS.API.STREAM.PURGE.*`,

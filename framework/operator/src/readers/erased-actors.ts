@@ -21,6 +21,7 @@ import {
   foundersOf,
   type GroupDescriptor,
   logSemanticsOf,
+  LogUnavailable,
   REPLACING_LOG_PREFIX,
 } from "@lockstep/nats"
 import {
@@ -39,6 +40,7 @@ import {
   codingOf,
   partitionReportIn,
   cursorAtFirstEntry,
+  findLatestCheckpoint,
   readLogRange,
   restoreRulesOf,
   SnapshotFailed,
@@ -57,16 +59,20 @@ export interface SurveyedPartition extends PartitionAccess {
 
 /** Downloads the latest checkpoint that a quorum has attested. Throws SnapshotFailed. */
 export async function* downloadLatestSnapshot(access: SurveyedPartition): AsyncGenerator<SnapshotRecord> {
-  const { log, mode, survey } = access
+  const { connection, log, mode, survey } = access
   const reported = reportedPositionOf(access, "durable")
   // Without a quorum's reports, only the log shows whether there is a checkpoint.
   const after = Math.max(reported, firstSeqOf(access) - 1)
   const quorum = { votes: mode.quorum, holders: Math.max(mode.quorum, codingOf(mode)?.data ?? 1) }
   const roster = survey.rosters[log.partition] as Roster // the survey has each partition's
-  const scanner = new CheckpointCertificateScanner({ from: after + 1, roster, quorum })
+  const begin = (): CheckpointCertificateScanner =>
+    new CheckpointCertificateScanner({ from: after + 1, roster, quorum })
+  const search = () =>
+    findLatestCheckpoint(connection, log, { floorOf: () => after + 1, begin }).catch((cause: unknown) => {
+      throw cause instanceof LogUnavailable ? new SnapshotFailed("the log cannot be read") : cause
+    })
   // Shards can be read before enough voters hold them to count as durable.
-  if (after > 0 || mode.storage === "shards") await readLog(access, after, (entries) => scanner.read(entries))
-  const { durable, holders } = scanner
+  const { durable, holders } = after > 0 || mode.storage === "shards" ? (await search()).reader : begin()
   if (durable === undefined && (reported > 0 || (after > 0 && !hasQuorumOfReports(access))))
     throw new SnapshotFailed("the log certifies no checkpoint")
   const running = holders.filter((name) => !survey.silent.includes(name))

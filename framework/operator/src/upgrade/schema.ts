@@ -412,12 +412,22 @@ class PartitionUpgrade {
     const since = this.#seq
     if (since === undefined) return voters // the entry has been truncated
     const findHolders = async (): Promise<ReadonlyArray<ReplicaId>> => {
-      const said = (await readAttestations(this.#connection, this.#log, since)).filter(
-        ({ seq, durable, replica }) => seq >= since && durable && voters.includes(replica),
-      )
-      const alike = Map.groupBy(said, ({ seq, state, chain }) => `${seq} ${state} ${chain}`)
-      const sets = [...alike.values()].map((same) => new Set(same.map(({ replica }) => replica)))
-      return [...(sets.toSorted((a, b) => b.size - a.size)[0] ?? [])]
+      const holders = new Map<string, Set<ReplicaId>>()
+      let most = new Set<ReplicaId>()
+      let mostSeq = Infinity
+      for await (const { seq, state, chain, durable, replica } of readAttestations(
+        this.#connection,
+        this.#log,
+        since,
+      )) {
+        if (seq < since || !durable || !voters.includes(replica)) continue
+        if (most.size >= needed && seq > mostSeq) break // the rest of the log may be long
+        const key = `${seq} ${state} ${chain}`
+        const same = (holders.get(key) ?? new Set<ReplicaId>()).add(replica)
+        holders.set(key, same)
+        if (same.size > most.size) [most, mostSeq] = [same, seq]
+      }
+      return [...most]
     }
     return await until(findHolders, {
       timeoutMs: deadlineMs,

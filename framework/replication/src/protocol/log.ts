@@ -7,6 +7,8 @@ export type LogInput =
   | LogConnectedInput
   /** Entries in log order, starting at `status.from`. */
   | { readonly _tag: "Entries"; readonly entries: ReadonlyArray<Entry> }
+  /** Answers `Locate` with the checkpoint's position, or 0 if none was found. */
+  | { readonly _tag: "Located"; readonly seq: number }
 
 /**
  * Reports that the I/O layer has connected or reconnected to the log. `firstSeq` and `lastSeq` are the log's
@@ -17,6 +19,10 @@ export interface LogConnectedInput {
   readonly logId: string
   readonly firstSeq: number
   readonly lastSeq: number
+  /** Set if the log may really begin before `firstSeq`, which is then the position of a checkpoint worth fetching. */
+  readonly isShortened?: boolean
+  /** The total size of the entries, if known. */
+  readonly bytes?: number
   /**
    * The current roster, from the stream's metadata. Needed only by a replica that cannot read the log from
    * its start.
@@ -41,6 +47,8 @@ export type LogOutput =
    * The log may be truncated below this position, because enough replicas have persisted a checkpoint there.
    */
   | { readonly _tag: "Truncatable"; readonly below: number }
+  /** Search the log, back to `from`, for the latest checkpoint that peers can serve. Always answer with `Located`. */
+  | { readonly _tag: "Locate"; readonly from: number }
   /**
    * Reconnect to the log and resume reading at `status.from`. If `complaint` is set, the current server
    * delivered an inconsistent log, so connect to another server.

@@ -92,8 +92,16 @@ export interface ReplicationMode extends Mode {
   /**
    * Creates a reader that scans the log for checkpoints whose digest a quorum of replicas agrees on. `from`
    * is the position at which the scan starts, and `roster` is the group's membership.
+   *
+   * With the `purpose` of `"fetch"`, the reader accepts a checkpoint as soon as it can be downloaded, and also counts
+   * what the voters have attested before `rosterSince`. Nothing may be deleted on its word.
    */
-  certificates(log: { readonly from: number; readonly roster: Roster }): DurableCheckpointFinder
+  certificates(log: {
+    readonly from: number
+    readonly roster: Roster
+    readonly rosterSince?: number | undefined
+    readonly purpose?: "fetch"
+  }): DurableCheckpointFinder
   replica(options: ReplicaOptions): ReplicaProtocol
   client<Call extends SubmittedCall>(options: ClientOptions): ClientProtocol<Call>
 }
@@ -197,6 +205,11 @@ export interface ReplicaOptions extends PartitionMembership {
    * replicas. Default: no limit.
    */
   readonly checkpointEveryBytes?: number
+  /**
+   * A replica that starts with at most this many bytes of log before the latest checkpoint always replays them. With
+   * more, it may fetch that checkpoint. Default: it replays any log that reaches back.
+   */
+  readonly replayBytesMin?: number | undefined
   /** Number of rows that a checkpoint collects per step, between commands. May differ between replicas. */
   readonly checkpointRows?: number
   /** The size from which a primary records a changed row as a delta. May differ between replicas. */

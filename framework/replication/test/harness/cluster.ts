@@ -304,6 +304,11 @@ export class Cluster implements Surroundings {
       }
       case "Execute":
         return this.#execute(node, output)
+      case "Locate": {
+        const finder = this.#mode.certificates({ ...this.membership, from: output.from, purpose: "fetch" })
+        finder.read(log.entries.slice(output.from - 1))
+        return void node.inbox.push({ _tag: "Located", seq: finder.durable?.seq ?? 0 })
+      }
       case "Request": {
         seen.requests.push(output.request)
         const peer = this.node(output.to)

@@ -6,6 +6,7 @@ import type { Partition } from "@lockstep/core"
 import { ancestryOf, readStreamInfo, streamName } from "@lockstep/nats"
 import { type ReplicaStatus, STATE_MACHINE_ENTRIES } from "@lockstep/replication"
 import { readLogRange } from "../backup/log-range.ts"
+import { ANNOUNCE_EVERY_MS } from "../backup/saved-erasures.ts"
 import { appendErased, erasedFileNameOf, erasedFilesIn } from "../storage/erased-file.ts"
 import { fileStemOf } from "../storage/file-names.ts"
 import { fsyncDirectory, fsyncPath } from "../storage/synced.ts"
@@ -13,7 +14,6 @@ import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
 
 const RETRY_MS = 10_000
-const ANNOUNCE_EVERY_MS = 600_000
 
 /** A process makes one copy at a time, so that the children of a split copy their parent's log once. */
 let copying: Promise<unknown> = Promise.resolve()

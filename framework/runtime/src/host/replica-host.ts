@@ -18,6 +18,7 @@ import {
   type CheckpointReader,
   encodeMessagingEntry,
   type HaltReport,
+  type LogOutput,
   type ReplicaInput,
   type ReplicaOutput,
   type ReplicaProtocol,
@@ -468,16 +469,14 @@ export class ReplicaHost {
         return requirePart(this.#parts.checkpoints).stage(output.bucket)
       case "Install":
         return this.#install(output)
-      case "Append":
-        return requirePart(this.#log).append(output.bytes)
       case "Reload":
         return this.#reload()
+      case "Append":
       case "Waive":
-        return requirePart(this.#log).waive(output.bytes)
       case "Truncatable":
-        return this.#truncateBelow(output.below)
+      case "Locate":
       case "Reattach":
-        return requirePart(this.#log).reattach(output.complaint)
+        return this.#useLog(output)
       case "Report":
         return this.#onEvent(hostEventOf(output.event, this.#place.partition))
       case "Trusted":
@@ -499,6 +498,24 @@ export class ReplicaHost {
         return this.#parts.watch.abstain(output.execution)
       case "ShareQuarantine":
         return this.#shared.sharedQuarantine.share(this.#onSharedQuarantine, output.methods)
+    }
+  }
+
+  #useLog(output: Exclude<LogOutput, { readonly _tag: "Trusted" }>): void {
+    const [log, protocol] = [requirePart(this.#log), this.#protocol]
+    switch (output._tag) {
+      case "Append":
+        return log.append(output.bytes)
+      case "Waive":
+        return log.waive(output.bytes)
+      case "Truncatable":
+        return this.#truncateBelow(output.below)
+      case "Locate":
+        return void log
+          .locateCheckpoint(this.#mode, output.from)
+          .then((seq) => this.isClosing || this.#step({ _tag: "Located", seq }, protocol))
+      case "Reattach":
+        return log.reattach(output.complaint)
     }
   }
 
@@ -589,18 +606,19 @@ export class ReplicaHost {
   /** Replaces the protocol with one that starts from a checkpoint fetched from peers. */
   #install({ checkpoint, takesOverAt }: ReplicaOutput & { readonly _tag: "Install" }): void {
     const { probation } = this.#protocol.status
-    const probationOptions = probation === undefined ? {} : { probation }
+    // The replica now replays whatever the log has gained meanwhile, or it might fetch forever.
+    const options = { replayBytesMin: undefined, ...(probation !== undefined && { probation }) }
     // Reset the journal first: its records do not continue from the new checkpoint, and a replica that needs
     // a checkpoint can do without them.
     this.#parts.journal?.reset()
     const { isWhole, begun } = requirePart(this.#parts.checkpoints).install(checkpoint, (restore) =>
       this.#parts.createProtocol({
         restore,
-        ...probationOptions,
+        ...options,
         ...(takesOverAt !== undefined && { takesOverAt }),
       }),
     )
-    this.#replaceProtocol(begun ?? this.#parts.createProtocol(probationOptions))
+    this.#replaceProtocol(begun ?? this.#parts.createProtocol(options))
     const { applied: seq, actors } = this.#protocol.status
     if (isWhole) this.#onEvent({ event: "installed", partition: this.#place.partition, seq, actors })
     this.#log?.reattach()

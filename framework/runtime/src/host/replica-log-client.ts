@@ -8,7 +8,8 @@ import {
   openLogTail,
   type LogTail,
 } from "@lockstep/nats"
-import type { HaltReport, ReplicaInput } from "@lockstep/replication"
+import type { HaltReport, ReplicaInput, ReplicationMode } from "@lockstep/replication"
+import { findLatestCheckpoint } from "../backup/latest-checkpoint.ts"
 import type { HostEvent } from "../reports/host-event.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ClockOffsets } from "../timing/clock-offsets.ts"
@@ -123,6 +124,15 @@ export class ReplicaLogClient {
    */
   truncateBelow(below: number, isAllowed: () => Promise<boolean>): void {
     void this.#truncator.truncateBelow(below, isAllowed)
+  }
+
+  /** Returns the position of the latest checkpoint that peers can serve, or 0 if none is found back to `from`. */
+  async locateCheckpoint(mode: ReplicationMode, from: number): Promise<number> {
+    const found = await findLatestCheckpoint(this.#connection, this.#place, {
+      floorOf: () => from,
+      begin: (window) => mode.certificates({ ...window, purpose: "fetch" }),
+    }).catch(() => undefined) // the tail reports an unavailable log
+    return found?.reader.durable?.seq ?? 0
   }
 
   /**

@@ -248,6 +248,8 @@ export class ReplicaComponents {
       callers: this.callers,
       checkpointEveryBatches: group.checkpointEveryBatches,
       checkpointEveryBytes: group.checkpointEveryBytes,
+      // A fetch may copy the whole state.
+      replayBytesMin: beginning.restore === undefined ? 0 : (this.checkpoints?.bytes ?? 0),
       incarnation: randomUUID(),
       isMessagingRemoved: this.#setup.history.removed.includes(OUTBOX_CLASS.type),
       actorHeadroom: processActorHeadroom,

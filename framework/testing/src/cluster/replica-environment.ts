@@ -100,6 +100,7 @@ export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
     | "determinism"
     | "observer"
     | "partitions"
+    | "replayBytesMin"
     | "sessionLimits"
     | "tags"
   >

@@ -4,6 +4,7 @@ import {
   type ChannelInput,
   type CheckpointChanges,
   type HaltReport,
+  type LogOutput,
   type ClockReading,
   type ReplicaEvent,
   type ReplicaInput,
@@ -29,6 +30,9 @@ const ATTACH_RETRY_MS = 100
  * connecting a replica to the log.
  */
 const LOG_REQUEST_TIMEOUT_MS = 2000
+
+/** The options of a protocol instance that starts from a fetched checkpoint. */
+type Installed = Pick<AnyReplicaOptions, "takesOverAt" | "replayBytesMin">
 
 /**
  * A simulated replica process. Runs the production replica protocol, has its own clock, and can crash, pause
@@ -98,15 +102,14 @@ export class SimulatedReplica {
    * Creates the replica's protocol instance, with its state restored from the checkpoint on disk. If that
    * checkpoint is corrupt, the instance starts with an empty state.
    */
-  #restoreProtocol(takesOverAt?: number): ReplicaProtocol {
+  #restoreProtocol(installed?: Installed): ReplicaProtocol {
     const { mode, settings, disk } = this.#options
     const kept = settings.checkpointEveryBatches === undefined ? undefined : disk.load()
     const isWhole = mode.storage === "copies" // a shard alone cannot restore the state
     try {
-      const takesOver = takesOverAt === undefined ? {} : { takesOverAt }
       return this.#createProtocol(
         kept &&
-          (isWhole ? { restore: kept, ...takesOver } : { shardOf: kept.header, shardHeaders: disk.headers }),
+          (isWhole ? { restore: kept, ...installed } : { shardOf: kept.header, shardHeaders: disk.headers }),
       )
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause
@@ -137,7 +140,7 @@ export class SimulatedReplica {
   }
 
   #createProtocol(
-    from: Pick<AnyReplicaOptions, "restore" | "shardOf" | "shardHeaders" | "takesOverAt"> | undefined,
+    from: Pick<AnyReplicaOptions, "restore" | "shardOf" | "shardHeaders" | keyof Installed> | undefined,
   ): ReplicaProtocol {
     const { mode, membership, settings, disk, replica, hooks } = this.#options
     const { state } = disk
@@ -281,12 +284,6 @@ export class SimulatedReplica {
         return this.#process.defer("the rest", () => this.#step({ _tag: "Continue" }))
       case "Persist":
         return this.#persist(output.changes)
-      case "Append":
-        return this.#append("attest", `replica.${this.replica}`, output.bytes)
-      case "Truncatable":
-        // in modes with a journal, checkpoint positions refer to the journal, not the log
-        if (!this.#options.mode.uses.includes("journal")) this.#options.disk.release(output.below)
-        return this.#options.onTruncatable(output.below)
       case "Request":
         return this.#options.toPeer(this.replica, output.to, output.request)
       case "Stage":
@@ -295,10 +292,12 @@ export class SimulatedReplica {
         return this.#install(output)
       case "Reload":
         return this.#reload()
+      case "Append":
+      case "Truncatable":
       case "Waive":
-        return this.#append("waiver", "operator", output.bytes)
+      case "Locate":
       case "Reattach":
-        return output.complaint === undefined ? this.#reattach() : this.#complain(output.complaint)
+        return this.#useLog(output)
       case "Trusted":
         return void (this.#options.disk.probation = "passed") // approximation of the production marker
       case "Rejoin":
@@ -312,12 +311,48 @@ export class SimulatedReplica {
     }
   }
 
+  #useLog(output: Exclude<LogOutput, { readonly _tag: "Trusted" }>): void {
+    switch (output._tag) {
+      case "Append":
+        return this.#append("attest", `replica.${this.replica}`, output.bytes)
+      case "Truncatable":
+        // in modes with a journal, checkpoint positions refer to the journal, not the log
+        if (!this.#options.mode.uses.includes("journal")) this.#options.disk.release(output.below)
+        return this.#options.onTruncatable(output.below)
+      case "Waive":
+        return this.#append("waiver", "operator", output.bytes)
+      case "Locate":
+        return this.#locate()
+      case "Reattach":
+        return output.complaint === undefined ? this.#reattach() : this.#complain(output.complaint)
+    }
+  }
+
   /** Like production, this drops the checkpoints that have not been written. */
   #reload(): void {
     this.#options.schedule.note(`${this.replica} reloads its checkpoint`)
     this.#options.disk.crash()
     this.#protocol = this.#restoreProtocol()
     this.#reattach()
+  }
+
+  /** The answer is sometimes outdated. */
+  #locate(): void {
+    const { mode, log, network, schedule, random, replica } = this.#options
+    const [protocol, { firstSeq: from }] = [this.#protocol, log.state(replica, false)]
+    const finder = mode.certificates({ ...this.#options.rosterCopy(), from, purpose: "fetch" })
+    finder.read(log.entries(replica).filter(({ seq }) => seq >= from))
+    const found = finder.durable?.seq ?? 0
+    const seq = random.chance(0.1) ? random.integer(0, found) : found
+    schedule.after(
+      Math.min(network.delayMs("log", replica, 4), LOG_REQUEST_TIMEOUT_MS),
+      `${replica} locates`,
+      () =>
+        this.#receive(
+          "a position",
+          () => protocol === this.#protocol && this.#step({ _tag: "Located", seq }),
+        ),
+    )
   }
 
   #complain(complaint: HaltReport): void {
@@ -457,8 +492,11 @@ export class SimulatedReplica {
       // a full copy reuses local rows, which may be corrupt
       this.#protocol =
         rows === undefined
-          ? this.#restoreProtocol(takesOverAt)
-          : this.#createProtocol({ restore: { header, rows } })
+          ? this.#restoreProtocol({
+              replayBytesMin: undefined,
+              ...(takesOverAt !== undefined && { takesOverAt }),
+            })
+          : this.#createProtocol({ replayBytesMin: undefined, restore: { header, rows } })
     } catch (cause) {
       // each fetched bucket was verified, so an error here is a bug
       this.failure = cause instanceof Error ? cause : new Error(String(cause))

@@ -204,6 +204,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
             EFFECTIVELY_UNLIMITED,
             EFFECTIVELY_UNLIMITED,
           ]),
+          replayBytesMin: new Random(`shortcut ${seed}`).chance(0.4) ? 0 : undefined,
           checkpointRows: new Random(`rows ${seed}/${index}`).pick([1, 3, EFFECTIVELY_UNLIMITED]),
         }),
       },

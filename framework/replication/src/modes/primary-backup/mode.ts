@@ -7,6 +7,8 @@ import type {
 import { TICK_MS } from "../../replica/pace-monitor.ts"
 import { PrimaryBackupClient } from "./client.ts"
 import { PrimaryBackupReplica } from "./replica.ts"
+import { LogShortcut } from "../../replica/log-shortcut.ts"
+import { decodeSnapshot } from "./snapshot.ts"
 import { LogTruncationTracker } from "./log-truncation-tracker.ts"
 import { primaryBackupRestoreOf } from "./restore.ts"
 import { type PrimaryBackupOptions, primaryBackupRulesOf } from "./rules.ts"
@@ -51,7 +53,11 @@ export function primaryBackup(options: PrimaryBackupOptions): PrimaryBackupMode 
     tickMs: TICK_MS,
     restore: primaryBackupRestoreOf(rules),
     certificates: ({ roster }): DurableCheckpointFinder => new LogTruncationTracker(rules, roster),
-    replica: (init) => new PrimaryBackupReplica(init, rules),
+    replica: (init) =>
+      new LogShortcut(new PrimaryBackupReplica(init, rules), init, {
+        tickMs: TICK_MS,
+        positionOf: (header) => decodeSnapshot(header).log,
+      }),
     client: <Call extends SubmittedCall>(init: ClientOptions) => new PrimaryBackupClient<Call>(init),
   } satisfies PrimaryBackupMode)
 }

@@ -258,6 +258,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       case "JournalResumed":
       case "SharedQuarantine":
       case "Appended": // only a state machine needs these
+      case "Located": // `LogShortcut` has ended
       case "EffectsClosed":
       case "EffectEnded": // this mode runs no workflows
       case "Wake": // every step fires the timers that are due

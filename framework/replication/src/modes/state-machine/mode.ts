@@ -1,6 +1,9 @@
-import { type FaultModel, voteRequirementFor } from "@lockstep/core"
+import { type FaultModel, initialRoster, voteRequirementFor } from "@lockstep/core"
 import type { Coding } from "../../storage/erasure-coded.ts"
 import type { ReplicationMode, SubmittedCall } from "../../protocol/mode.ts"
+import { LogShortcut } from "../../replica/log-shortcut.ts"
+import { decodeCheckpointHeader } from "./checkpoint.ts"
+import { mayStartFrom } from "./startup.ts"
 import { CheckpointCertificateScanner } from "./checkpoint-certificate-scanner.ts"
 import { StateMachineClient } from "./client.ts"
 import { StateMachineReplica } from "./replica.ts"
@@ -66,20 +69,33 @@ export function stateMachine(options: StateMachineOptions): StateMachineMode {
     traits: TRAITS,
     messaging: { quorum: votes },
     execution: "everywhere",
-    tickMs: 500,
+    tickMs: TICK_MS,
     restore: STATE_MACHINE_RESTORE,
-    certificates: (log) => new CheckpointCertificateScanner({ ...log, quorum: holding }),
-    replica: ({ caution, ...init }: StateMachineReplicaOptions) =>
-      new StateMachineReplica(init, {
+    certificates: ({ from, roster, rosterSince, purpose }) => {
+      if (purpose === undefined) return new CheckpointCertificateScanner({ from, roster, quorum: holding })
+      const quorum = { votes, holders: Math.max(votes, coding?.data ?? 1) }
+      const scanner = new CheckpointCertificateScanner({ from, roster: initialRoster(roster.voters), quorum })
+      scanner.attached(from, roster, rosterSince)
+      return scanner
+    },
+    replica: ({ caution, ...init }: StateMachineReplicaOptions) => {
+      const replica = new StateMachineReplica(init, {
         votes: caution?.quorum ?? votes,
         holders: caution?.holders ?? holding.holders,
         coding,
-      }),
+      })
+      return new LogShortcut(replica, init, {
+        tickMs: TICK_MS,
+        positionOf: decodeCheckpointHeader,
+        mayStartFrom: (header) => mayStartFrom(init, decodeCheckpointHeader(header)),
+      })
+    },
     client: <Call extends SubmittedCall>(init: ConstructorParameters<typeof StateMachineClient>[0]) =>
       new StateMachineClient<Call>(init, votes),
   } satisfies StateMachineMode)
 }
 
+const TICK_MS = 500
 const TRAITS = { executes: "all", decides: "votes", reads: ["linearizable", "eventual"] } as const
 
 /** The replication mode returned by `stateMachine()`. */

@@ -65,7 +65,7 @@ const NEXT_PHASES: Readonly<Record<Phase["_tag"], ReadonlyArray<Phase["_tag"]>>>
   Following: ["ReadingAhead", "AwaitingTransfer", "Transferring", "Halted", "Replaced"],
   ReadingAhead: ["ReadingAhead", "Following", "AwaitingTransfer", "Transferring", "Halted", "Replaced"],
   AwaitingTransfer: ["Transferring", "Halted"],
-  Transferring: ["Following", "Halted", "Replaced"],
+  Transferring: ["Following", "AwaitingTransfer", "Halted", "Replaced"],
   Halted: ["Replaced"],
   Replaced: [],
 }
@@ -89,6 +89,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   readonly #reads: ReadServer
   readonly #holding: CheckpointPolicy
   #phase: Phase = { _tag: "Following" }
+  /** The phase to return to if no peer serves the checkpoint that `LogShortcut` has found. */
+  #beforeShortcut: Phase | undefined
   #reportedWaitReason: string | undefined
   /** Whether the replica has resent its last checkpoint digest, which the log may have missed. */
   #hasAttestedAtStart = false
@@ -442,6 +444,9 @@ export class StateMachineReplica implements ReplicaProtocol {
         "log-recreated",
         `the log was deleted and recreated: the log in NATS has id ${log.logId}, but this replica's data belongs to the log with id ${this.#options.logId}`,
       )
+    // `LogShortcut` has given up.
+    if (this.#beforeShortcut !== undefined && log.isShortened !== true) this.#enter(this.#beforeShortcut)
+    this.#beforeShortcut = log.isShortened === true ? (this.#beforeShortcut ?? this.#phase) : undefined
     const phase = this.#phase
     if (log.firstSeq > Math.max(1, this.#cursor.seq) || "from" in phase)
       return this.#catchUpFromPeers(log, outputs)

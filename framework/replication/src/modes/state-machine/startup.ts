@@ -1,13 +1,16 @@
+import { WrongBuild } from "@lockstep/actor"
 import { unlessMalformed } from "@lockstep/core"
 import type { CheckpointChanges, CheckpointReader } from "../../protocol/checkpoint.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 import { SPLIT_ROW_ID } from "../../split/state.ts"
 import { parseActorRow } from "../../storage/row.ts"
-import { decodeCheckpointHeader } from "./checkpoint.ts"
+import { BuildCutover } from "./build-cutover.ts"
+import { type CheckpointHeader, decodeCheckpointHeader } from "./checkpoint.ts"
 import type { CheckpointTracker } from "./checkpoint-tracker.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import type { PeerGossip } from "./peer-gossip.ts"
 import { type PartitionState } from "./partition-state.ts"
+import { SchemaTracker } from "./schema-tracker.ts"
 import { VerdictTally } from "./verdict-tally.ts"
 
 interface ReplicaParts {
@@ -66,6 +69,18 @@ export function restoreReplica(
   peers.executed(header.seq, header.chain)
   if (beginning === "stops") state.stoppedAt = header
   return { toPersist: checkpoints.initialShards(restore) }
+}
+
+/** Whether this build could start from a peer's checkpoint, if only to wait for its turn. Throws Malformed. */
+export function mayStartFrom(options: StateMachineReplicaOptions, header: CheckpointHeader): boolean {
+  if (header.builds === undefined) return new SchemaTracker(options.definitions).fits(header)
+  try {
+    new BuildCutover(options, { votes: 1, roster: header.roster, keepsCopies: true }).restore(header)
+    return true
+  } catch (cause) {
+    if (cause instanceof WrongBuild) return false
+    throw cause
+  }
 }
 
 /** A checkpoint that precedes the first build holds only sessions, which suit any classes, unless it is a backup's. */
