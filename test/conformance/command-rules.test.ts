@@ -161,6 +161,21 @@ describe.each(FOUR_MODES)("a signed %s group", (_name, mode) => {
     expect(await office.actor(Till, "safe").state()).toEqual([0, []])
   })
 
+  it("does not deny the effect of a command whose idempotency key no replica has looked up", async () => {
+    const options = { idempotencyKey: "order-1" }
+    const forbidden = await errorOf(shop.actor(Older, "unread", options).empty())
+    const invalid = await errorOf(shop.actor(Till, "unread", options).pay({ cents: -1 }))
+    expect([forbidden instanceof Forbidden, invalid]).toMatchObject([
+      true,
+      { _tag: "InvalidArgument", tookEffect: "unknown" },
+    ])
+    expect(httpProblemOf(forbidden)).toMatchObject({
+      status: 403,
+      tookEffect: "unknown",
+      detail: expect.stringContaining("an earlier request"),
+    })
+  })
+
   it("rejects another caller's idempotency key unless keys are shared", async ({ skip }) => {
     skip(lacksKeys, "the modes that merge refuse all idempotency keys")
     const options = { idempotencyKey: "order-1" }

@@ -93,7 +93,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "primary-serves-frozen-actors",
     bug: "a primary executes calls on the actors whose rows it keeps for its children",
-    file: "actor/src/executor-admission.ts",
+    file: "actor/src/admission.ts",
     find: " || ownership.storesForeignActors",
     replace: "",
     mode,

@@ -8,9 +8,10 @@ export const RATE_LIMIT_MUTANTS: ReadonlyArray<Mutant> = [
     name: "throttled-but-executed",
     bug: "a replica refuses a command that exceeds the rate limit, but also executes it",
     file: EXECUTOR,
-    find: "        if (!isReplayed) budget.throttled++\n",
-    replace: `        const [sent, end] = [batch.commands[index], writer.length]
-        this.#actors.execute(writer, targets[sent.method], sent, position)
+    find: "      if (refusal !== undefined) {\n",
+    replace: `      if (refusal !== undefined) {
+        const end = writer.length
+        if (refusal.reason === "Throttled") this.#actors.execute(writer, target, command, position)
         writer.truncate(end)
 `,
     seed: 2,

@@ -315,8 +315,8 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "frozen-actor-executes",
     bug: "a parent executes calls to a child's actor that is in its memory",
-    file: EXECUTION,
-    find: "!ownership.storesForeignActors && ",
+    file: "actor/src/admission.ts",
+    find: " || ownership.storesForeignActors",
     replace: "",
     mode: "splits",
     seed: 2,
@@ -328,7 +328,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     file: EXECUTION,
     find: '      case "Answered":\n',
     replace:
-      '      case "Answered":\n        if (batch.commands.every((command) => this.isForeign(batch, command, "UnknownActor")))\n          return this.#apply(batch, semantics, isReplayed)\n',
+      '      case "Answered":\n        if (batch.commands.every((command) => this.#split.ownership?.isForeign({ type: batch.methods[command.method].type, key: command.key })))\n          return this.#apply(batch, semantics, isReplayed)\n',
     mode: "splits",
     seed: 143,
     seedsMax: 2000,

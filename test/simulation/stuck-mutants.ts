@@ -92,11 +92,11 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
     name: "skipped-but-executed",
     bug: "a skipped call keeps its changes",
     file: `${FOLDER}/batch-executor.ts`,
-    find: "        writeRefusedOutcome(writer, ...stuckRefusalFor(caller, stuck))\n",
+    find: "        this.#actors.refuse(writer, refusal, target, command, position)\n",
     replace: `        const end = writer.length
         this.#actors.execute(writer, target, command, position)
         writer.truncate(end)
-        writeRefusedOutcome(writer, ...stuckRefusalFor(caller, stuck))
+        this.#actors.refuse(writer, refusal, target, command, position)
 `,
     seed: 9,
     seedsMax: 100,

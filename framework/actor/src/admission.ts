@@ -1,4 +1,17 @@
-import { backloggedRefusalFor, type ByteReader, type RefusalReason, isStackOverflow } from "@lockstep/core"
+import {
+  backloggedRefusalFor,
+  type ByteReader,
+  type ByteSlice,
+  isStackOverflow,
+  NO_VALUES,
+  type Ownership,
+  type RateLimitShare,
+  readerOf,
+  type RefusalReason,
+  stuckRefusalFor,
+  throttledRefusalFor,
+  type ValueForm,
+} from "@lockstep/core"
 import { accessDenialReason, type CallerIdentityMode, callerNameOf, messageDenialReason } from "./access.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { argumentCountProblem, readArguments } from "./argument-bytes.ts"
@@ -6,12 +19,15 @@ import type { ExecutionRules } from "./execution-rules.ts"
 import {
   argumentsOf,
   callDigestOf,
-  type IdempotencyCache,
+  hasIdempotencyKey,
   type IdempotentCall,
   idempotencyKeyOwnerOf,
 } from "./idempotency.ts"
 import { type ReceivedMessage, type Action } from "./messaging.ts"
+import { KEYS_METHOD } from "./key-listing.ts"
+import type { ActorCall, CallGate } from "./quarantine.ts"
 import { FrozenActor } from "./row.ts"
+import { answersWith, type StoredAnswers } from "./stored-answers.ts"
 import { SCHEMA_THREW, validateArgumentsAtReplica } from "./validation/enforcement.ts"
 import { runUserCode, type UserCodeSite, UserCodeFailure } from "./user-code.ts"
 import { isDeleting } from "./action-context.ts"
@@ -40,6 +56,18 @@ export interface CallOrigin {
   readonly recurringTimers?: ReadonlyArray<string> | undefined
 }
 
+/** A call that has reached a partition, and the parts of that partition that may turn it away. */
+export interface ArrivingCall extends ActorCall, Pick<CallOrigin, "caller" | "message"> {
+  /** Undefined if no class has the method. */
+  readonly rules: ExecutionRules | undefined
+  /** Whether the actor is known to exist in the partition, which can save the check of its owner. */
+  readonly isStored?: boolean
+  /** Counts the call. Returns the caller's rate limit if the call exceeds it. */
+  readonly throttle?: ((client: string) => RateLimitShare | undefined) | undefined
+  readonly ownership?: Ownership | undefined
+  readonly gate: CallGate | undefined
+}
+
 /** A call's decoded arguments, with its idempotency key if it has one. */
 type SentCall = Array<unknown> | IdempotentCall
 
@@ -54,6 +82,33 @@ export class Refusal {
   }
 }
 
+/**
+ * Makes the checks that precede all user code: the caller's rate limit, the actor's partition, and the gate. A refusal
+ * must pass `Admission.answerRefused()`.
+ */
+export function screenCall(call: ArrivingCall): Refusal | undefined {
+  const { caller, message, rules } = call
+  const exceeded = message === undefined ? call.throttle?.(caller) : undefined
+  // Only the actor's own partition knows its idempotency keys.
+  const mayRedirect =
+    message === undefined && (exceeded === undefined || rules?.answersEveryRepetition === true)
+  if (mayRedirect && call.ownership !== undefined && isMisplaced(call, call.ownership))
+    return new Refusal(...call.ownership.refusalFor(caller))
+  if (exceeded !== undefined) return new Refusal(...throttledRefusalFor(caller, exceeded))
+  const stuck = rules && call.gate?.admit(call.type, call.key, call.member)
+  if (stuck === undefined) return undefined
+  return message === undefined ? new Refusal(...stuckRefusalFor(caller, stuck)) : new Refusal("Stuck", stuck)
+}
+
+/** Whether a call names an actor of another partition. A listing of keys names none. */
+export function isMisplaced(
+  call: ActorCall & Pick<ArrivingCall, "rules" | "isStored">,
+  ownership: Ownership,
+): boolean {
+  if (call.rules !== undefined && call.member === KEYS_METHOD.name) return false
+  return (call.isStored !== true || ownership.storesForeignActors) && ownership.isForeign(call)
+}
+
 interface AdmissionOptions {
   readonly callers: CallerIdentityMode | undefined
   /** Whether schemas run under the determinism guard. */
@@ -64,7 +119,10 @@ interface AdmissionOptions {
 
 /**
  * The checks before a method runs, for every mode and for clients' calls and messages alike. An executor calls
- * `read()`, then loads the actor, and then calls `decide()`. Only a caller's rate limit comes earlier.
+ * `screenCall()` and `read()`, then loads the actor, and then calls `decide()`.
+ *
+ * A refusal says that nothing was executed, so the repetition of an executed command gets its stored outcome instead.
+ * Only a call that is forbidden, unknown or in the wrong partition is refused without a look at its idempotency key.
  */
 export class Admission {
   readonly #options: AdmissionOptions
@@ -75,8 +133,30 @@ export class Admission {
     this.#options = options
   }
 
+  /**
+   * Returns the answer to a call that `screenCall()` has refused: an encoded outcome if its idempotency key has been
+   * used. Runs no user code, because no watchdog limits a refused call, and that code may be the reason of the refusal.
+   */
+  answerRefused(
+    refusal: Refusal,
+    method: CalledMethod,
+    args: ByteSlice,
+    origin: CallOrigin,
+    storedAnswers: () => StoredAnswers,
+  ): Refusal | Uint8Array {
+    const mayRepeat =
+      method.rules.answersEveryRepetition && this.#options.supportsKeys && hasIdempotencyKey(args)
+    if (!mayRepeat || refusal.reason === "Moved") return refusal
+    const sent = this.read(method, readerOf(args), origin, NO_VALUES.wire)
+    if (sent instanceof Refusal) return sent
+    if (Array.isArray(sent)) return refusal
+    // Only the schemas could tell whether further arguments are defaults.
+    const extendsCall = (digest: string): boolean => leadingCountOf(method, sent.args, digest) >= 0
+    return answersWith(sent.key, storedAnswers())?.outcomeOf(sent, origin.nowMs, extendsCall) ?? refusal
+  }
+
   /** Makes the checks that need no actor, and returns the decoded call. */
-  read(method: CalledMethod, args: ByteReader, origin: CallOrigin): SentCall | Refusal {
+  read(method: CalledMethod, args: ByteReader, origin: CallOrigin, form?: ValueForm): SentCall | Refusal {
     const { definition, member, rules } = method
     const { caller, message } = origin
     const { callers } = this.#options
@@ -87,7 +167,7 @@ export class Admission {
         ? accessDenialReason(member, caller, callers)
         : messageDenialReason(member, message)
     if (denied !== undefined) return new Refusal("Forbidden", denied)
-    const sent = readArguments(member, args)
+    const sent = readArguments(member, args, form)
     if (typeof sent === "string") return new Refusal("InvalidArgument", sent)
     const miscount = rules.validatesArguments ? undefined : argumentCountProblem(member, argumentsOf(sent))
     if (miscount !== undefined) return new Refusal("InvalidArgument", miscount)
@@ -103,21 +183,22 @@ export class Admission {
     method: CalledMethod,
     sent: SentCall,
     actor: object | undefined,
-    answers: IdempotencyCache | undefined,
+    answers: StoredAnswers,
     origin: CallOrigin,
   ): Refusal | Uint8Array | undefined {
-    if (actor instanceof FrozenActor) {
-      const isErased = method.rules.keepsValues && actor.error === undefined
-      return new Refusal("StateUnsupported", isErased ? `${ERASED}: ${actor.reason}` : actor.reason)
-    }
-    if (!Array.isArray(sent)) {
-      if (!this.#options.supportsKeys) return new Refusal("InvalidArgument", NO_KEYS)
-      // A refusal says that nothing was executed, so neither a backlog nor a stricter schema may refuse a repetition.
-      const outcome = answers?.outcomeOf(sent, origin.nowMs, (digest) =>
+    const isFrozen = actor instanceof FrozenActor
+    const { supportsKeys } = this.#options
+    if (!Array.isArray(sent) && supportsKeys && (!isFrozen || method.rules.answersEveryRepetition)) {
+      const outcome = answersWith(sent.key, answers)?.outcomeOf(sent, origin.nowMs, (digest) =>
         this.#addsOnlyDefaults(method, sent.args, digest),
       )
       if (outcome !== undefined) return outcome
     }
+    if (isFrozen) {
+      const isErased = method.rules.keepsValues && actor.error === undefined
+      return new Refusal("StateUnsupported", isErased ? `${ERASED}: ${actor.reason}` : actor.reason)
+    }
+    if (!Array.isArray(sent) && !supportsKeys) return new Refusal("InvalidArgument", NO_KEYS)
     return backlogRefusalOf(method.member, origin) ?? this.validate(method, argumentsOf(sent))
   }
 
@@ -126,9 +207,8 @@ export class Admission {
    * repetition of a call changes when the method gains a parameter.
    */
   #addsOnlyDefaults(method: CalledMethod, args: ReadonlyArray<unknown>, digest: string): boolean {
-    const { member, rules } = method
-    if (!rules.repeatsWithDefaults || args.length > (member.args?.length ?? 0)) return false
-    const count = args.findIndex((_, index) => callDigestOf(member, args.slice(0, index)) === digest)
+    const { member } = method
+    const count = leadingCountOf(method, args, digest)
     const filled = args.slice(0, count)
     if (count < 0 || this.validate(method, filled) !== undefined) return false
     return args.every((argument, index) => index < count || isEqualData(argument, filled[index], member.form))
@@ -160,6 +240,16 @@ export function isKeptOverBacklog(
   if (isDeleting(actions)) return true
   if (actions.some((action) => action._tag === "Send" && (action.timer?.everyMs ?? 0) > 0)) return false
   return actions.some((action) => action._tag === "Cancel" && recurringTimers.includes(action.name))
+}
+
+/** Returns the number of leading arguments that make up the call with this digest, or -1. */
+function leadingCountOf(
+  { member, rules }: CalledMethod,
+  args: ReadonlyArray<unknown>,
+  digest: string,
+): number {
+  if (!rules.repeatsWithDefaults || args.length > (member.args?.length ?? 0)) return -1
+  return args.findIndex((_, index) => callDigestOf(member, args.slice(0, index)) === digest)
 }
 
 function backlogRefusalOf(member: ActorMethod, origin: CallOrigin): Refusal | undefined {

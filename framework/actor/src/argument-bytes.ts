@@ -1,4 +1,11 @@
-import { type ByteReader, type CanonicalValue, decodeFrom, Malformed, Unsupported } from "@lockstep/core"
+import {
+  type ByteReader,
+  type CanonicalValue,
+  decodeFrom,
+  Malformed,
+  Unsupported,
+  type ValueForm,
+} from "@lockstep/core"
 import type { ActorMethod } from "./actor-class.ts"
 import { type IdempotentCall, readIdempotentCall } from "./idempotency.ts"
 import { hasInstanceIndexesArgument } from "./rehydrate.ts"
@@ -13,12 +20,12 @@ import { hasInstanceIndexesArgument } from "./rehydrate.ts"
 export function readArguments(
   member: ActorMethod,
   reader: ByteReader,
+  form: ValueForm = member.form.kind === "legacy" ? member.form : member.form.values.arguments,
 ): Array<unknown> | IdempotentCall | string {
-  const { form } = member
   let sent: CanonicalValue
   let keyed: IdempotentCall | undefined
   try {
-    sent = decodeFrom(reader, form.kind === "legacy" ? form : form.values.arguments)
+    sent = decodeFrom(reader, form)
     reader.end()
     keyed = Array.isArray(sent) ? undefined : readIdempotentCall(member, sent)
   } catch (cause) {

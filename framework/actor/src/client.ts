@@ -1,4 +1,4 @@
-import { InvalidArgument, ACTOR_KEY_LENGTH_MAX, type ByteSlice } from "@lockstep/core"
+import { InvalidArgument, ACTOR_KEY_LENGTH_MAX, type ByteSlice, withUnreadKey } from "@lockstep/core"
 import { encodeArguments } from "./arguments.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { checkIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
@@ -88,19 +88,18 @@ export function createClientMethods<Result>(
   const methods: Record<string, (...args: Array<unknown>) => Promise<Result>> = {}
   for (const member of definition.members.values()) {
     const callee: ActorCallTarget = { definition, member, key }
+    const isKeyed = idempotencyKey !== undefined && member.kind === "command"
     const send = (args: ByteSlice): Promise<Result> =>
-      invoke(
-        callee,
-        idempotencyKey === undefined || member.kind === "query"
-          ? args
-          : withIdempotencyKey(member, args, idempotencyKey),
-      )
+      invoke(callee, isKeyed ? withIdempotencyKey(member, args, idempotencyKey) : args)
+    // An earlier version of the schemas may have accepted the same call.
+    const refuse = (cause: unknown): Promise<never> =>
+      Promise.reject(isKeyed && cause instanceof InvalidArgument ? withUnreadKey(cause) : cause)
     methods[member.name] = (...given) => {
       try {
         const args = encodeArguments(member, given)
-        return args instanceof Promise ? args.then(send) : send(args)
+        return args instanceof Promise ? args.then(send, refuse) : send(args)
       } catch (cause) {
-        return Promise.reject(cause)
+        return refuse(cause)
       }
     }
   }

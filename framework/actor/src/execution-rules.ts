@@ -24,6 +24,8 @@ export interface ExecutionRules extends SiteRules {
   readonly repeatsWithDefaults: boolean
   /** Whether a full backlog also refuses the repetition of an executed command. */
   readonly backlogRefusesRepetitions: boolean
+  /** Whether such a repetition gets its stored outcome under a rate limit, in a quarantine, and from a frozen actor. */
+  readonly answersEveryRepetition: boolean
   /** Whether the getters of a result or a thrown error run under the determinism guard. */
   readonly guardsResults: boolean
   /** Whether a stack overflow undoes the call, whatever `onError` says. */
@@ -80,6 +82,7 @@ const RULES_2: ExecutionRules = {
   guardsTemporal: false,
   comparesErrorCodes: false,
   remembersKeptChanges: false,
+  answersEveryRepetition: false,
   repeatsWithDefaults: false,
   backlogRefusesRepetitions: true,
   hasAmbient: false,
@@ -102,6 +105,7 @@ const RULES_3: ExecutionRules = {
   guardsTemporal: false,
   comparesErrorCodes: false,
   remembersKeptChanges: true,
+  answersEveryRepetition: false,
   repeatsWithDefaults: false,
   backlogRefusesRepetitions: true,
   hasAmbient: false,
@@ -130,6 +134,7 @@ const RULES_4: ExecutionRules = {
 export const CURRENT_RULES: ExecutionRules = {
   ...RULES_4,
   keepsValues: true,
+  answersEveryRepetition: true,
   readsDeclarations: true,
   bindsContext: true,
   ...SITE_RULES_5,

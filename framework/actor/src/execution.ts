@@ -122,7 +122,7 @@ export interface ExecutorOptions {
   readonly callers?: CallerIdentityMode | undefined
   /**
    * Called once per call, before any other check. Returns the rate limit of the client's caller if the call
-   * exceeds it. The executor then refuses the call.
+   * exceeds it. The executor then runs no method for it.
    */
   readonly throttle?: ((client: string) => RateLimitShare | undefined) | undefined
   /** Called before each command. If it returns a promise, the execution waits for that. */

@@ -1,24 +1,18 @@
-import {
-  backloggedRefusalFor,
-  ByteReader,
-  type RefusalReason,
-  stuckRefusalFor,
-  throttledRefusalFor,
-  Unsupported,
-} from "@lockstep/core"
+import { backloggedRefusalFor, ByteReader, type RefusalReason, sliceOf, Unsupported } from "@lockstep/core"
 import { NO_ACTIONS } from "./action-context.ts"
 import type { ActorMethod } from "./actor-class.ts"
-import { isKeptOverBacklog, Refusal } from "./admission.ts"
+import { isKeptOverBacklog, Refusal, screenCall } from "./admission.ts"
 import type { ActorToExecute, CommandToExecute, ExecutionRequest } from "./execution.ts"
 import { CURRENT_RULES } from "./execution-rules.ts"
 import type { Job, JobActor } from "./executor-job.ts"
-import { argumentsOf, type IdempotentCall } from "./idempotency.ts"
+import { argumentsOf, idempotencyKeyIn, type IdempotentCall } from "./idempotency.ts"
 import { answerKeysCall, KEYS_METHOD } from "./key-listing.ts"
 import type { LoadedActor } from "./loaded-actor.ts"
 import { outlet } from "./logger.ts"
 import type { Action } from "./messaging.ts"
 import { findMethod } from "./method-lookup.ts"
 import { answerOperatorCall, STATE_METHOD } from "./operator-call.ts"
+import { FrozenActor } from "./row.ts"
 import type { RestoreActor } from "./savepoints.ts"
 
 /** A command that passed validation. */
@@ -48,24 +42,32 @@ export function admitCommand(job: Job, index: number, actor: JobActor): Admitted
     outcomes.refused(reason, detail)
   }
   const { message } = command
-  const isRepeated = index < job.next - 1
-  const exceeded = message === undefined && !isRepeated ? options.throttle?.(execution.client) : undefined
-  if (exceeded !== undefined) return refuse(...throttledRefusalFor(execution.client, exceeded))
-  const { type, key } = execution.actors[command.actor] as ActorToExecute // the caller checked the index
-  const { ownership } = execution
-  const mayBeForeign =
-    ownership !== undefined &&
-    message === undefined &&
-    (loaded?.row === undefined || ownership.storesForeignActors)
-  if (mayBeForeign && command.member !== KEYS_METHOD.name && ownership.isForeign({ type, key }))
-    return refuse(...ownership.refusalFor(execution.client))
-  const stuck =
-    options.gate?.admit(type, key, command.member) ??
-    (actor._tag === "Quarantined" ? actor.detail : undefined)
-  if (stuck !== undefined)
-    return message === undefined
-      ? refuse(...stuckRefusalFor(execution.client, stuck))
-      : refuse("Stuck", stuck)
+  const { type, key, row } = execution.actors[command.actor] as ActorToExecute // the caller checked the index
+  const { ownership, client: caller } = execution
+  const screened = screenCall({
+    type,
+    key,
+    member: command.member,
+    caller,
+    message,
+    rules: CURRENT_RULES,
+    isStored: loaded?.row !== undefined,
+    // A command that runs again within its batch has been counted.
+    throttle: index < job.next - 1 ? undefined : options.throttle,
+    ownership,
+    gate: actor._tag === "Quarantined" ? actor.gate : options.gate,
+  })
+  const stored = loaded === undefined || loaded.instance instanceof FrozenActor ? row : loaded.answers
+  // Only the lookup of a key reads the time, and most actors have no keys.
+  const nowMs = stored === undefined ? 0 : clock()
+  if (screened !== undefined) {
+    const definition = options.definitions.get(type)
+    const member = definition && findMethod(definition, command.member, message)
+    const method = definition && member && { definition, member, rules: CURRENT_RULES }
+    const [args, origin] = [sliceOf(command.args), { caller, message, nowMs }]
+    const answer = method && admission.answerRefused(screened, method, args, origin, () => stored)
+    return writeAnswer(job, index, loaded, answer ?? screened)
+  }
   if (loaded === undefined) return refuse("UnknownActor", `this group hosts no ${type}/${command.member}`)
   const { definition } = loaded
   if (command.member === KEYS_METHOD.name && message === undefined && execution.keysOf) {
@@ -83,24 +85,34 @@ export function admitCommand(job: Job, index: number, actor: JobActor): Admitted
   if (member === undefined) return refuse("UnknownMethod", `this group hosts no ${type}/${command.member}`)
   const method = { definition, member, rules: CURRENT_RULES }
   const backlog = execution.overloads?.get(definition.type)
-  // Only the lookup of a key reads the time, and most actors have no keys.
-  const nowMs = loaded.answers === undefined ? 0 : clock()
   const recurringTimers = backlog === undefined ? undefined : execution.recurringTimersOf?.(loaded.target)
-  const origin = { caller: execution.client, message, nowMs, backlog, recurringTimers }
+  const origin = { caller, message, nowMs, backlog, recurringTimers }
   const sent = admission.read(method, new ByteReader(command.args), origin)
   if (sent instanceof Refusal) return refuse(sent.reason, sent.detail)
   const keyed = Array.isArray(sent) ? undefined : sent
-  const answer = admission.decide(method, sent, loaded.instance, loaded.answers, origin)
-  if (answer instanceof Refusal) return refuse(answer.reason, answer.detail)
-  if (answer !== undefined) {
-    outcomes.repeated(answer)
-    if (message === undefined) outcomes.downgradeLast()
-    if (keyed && !loaded.hasAnsweredInBatch(keyed)) outcomes.keep(index) // executed in an earlier batch
-    return undefined
-  }
+  const answer = admission.decide(method, sent, loaded.instance, stored, origin)
+  if (answer !== undefined) return writeAnswer(job, index, loaded, answer)
   const restore = savepointFor(job, loaded, member, backlog)
   if (restore instanceof Unsupported) return refuse("StateUnsupported", restore.message)
   return { command, member, loaded, args: argumentsOf(sent), keyed, restore }
+}
+
+/** Writes a refusal, or the outcome that the command's idempotency key has led to. */
+function writeAnswer(
+  { execution, outcomes }: Job,
+  index: number,
+  loaded: LoadedActor | undefined,
+  answer: Refusal | Uint8Array,
+): undefined {
+  if (answer instanceof Refusal) {
+    outcomes.refused(answer.reason, answer.detail)
+    return
+  }
+  const { message, args } = execution.commands[index] as CommandToExecute // the caller checked the index
+  outcomes.repeated(answer)
+  if (message === undefined) outcomes.downgradeLast()
+  // The outcome of an earlier batch stands even if this one is undone.
+  if (loaded?.isWritten !== true || !loaded.hasAnsweredInBatch(idempotencyKeyIn(args))) outcomes.keep(index)
 }
 
 function answerOperator(job: Job, index: number, loaded: LoadedActor): void {

@@ -4,6 +4,7 @@ import type { ActorToExecute, CommandToExecute, ExecutionRequest, ExecutionResul
 import { type ActorSurroundings, LoadedActor } from "./loaded-actor.ts"
 import type { Action } from "./messaging.ts"
 import type { OutcomeBuffer } from "./outcome-buffer.ts"
+import type { CallGate } from "./quarantine.ts"
 import { Savepoints } from "./savepoints.ts"
 import { CALLS_PER_HEAP_CHECK } from "./working-set.ts"
 
@@ -25,8 +26,8 @@ export interface ExecutorParts extends ActorSurroundings {
 /** An actor of a request, or the reason why it is not loaded. */
 export type JobActor =
   | LoadedActor
-  /** All its calls are in quarantine, and its constructor or migration may be the cause. */
-  | { readonly _tag: "Quarantined"; readonly detail: string }
+  /** All its calls are in quarantine, and its constructor or migration may be the cause. `gate` refuses them. */
+  | { readonly _tag: "Quarantined"; readonly gate: CallGate }
   | { readonly _tag: "UnknownClass" }
   /** The batch ends before its first command. */
   | { readonly _tag: "Postponed" }
@@ -136,7 +137,7 @@ export class Job {
   #load(target: ActorToExecute, member: string): JobActor {
     const { gate, definitions } = this.parts.options
     const detail = gate?.admit(target.type, target.key, member)
-    if (detail !== undefined) return { _tag: "Quarantined", detail }
+    if (detail !== undefined) return { _tag: "Quarantined", gate: { admit: () => detail } }
     const definition = definitions.get(target.type)
     if (definition === undefined) return { _tag: "UnknownClass" }
     return new LoadedActor(this.parts, this.execution, target, definition)

@@ -55,7 +55,8 @@ export {
   Nondeterminism,
 } from "./guard.ts"
 export { HttpRequest, type HttpRequestOptions, requestOptionsOf } from "./http-request.ts"
-export { checkIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
+export { type ArrivingCall, isMisplaced, screenCall } from "./admission.ts"
+export { checkIdempotencyKey, hasIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
 export { Injector } from "./injector.ts"
 export type { UncaughtError } from "./invoker.ts"
 export { KeyIndex, type StoredRowIds } from "./key-index.ts"
@@ -174,6 +175,7 @@ export {
   exceptionOutcome,
   failureOutcome,
   isFailedCall,
+  isPassingRefusal,
   limitOutcome,
   outcomeForParents,
   type Settled,
@@ -211,6 +213,7 @@ export {
   classQuarantinesOf,
   Quarantine,
   type QuarantinedMethod,
+  type QuarantineView,
   SKIPPED_DETAIL,
 } from "./quarantine.ts"
 export { VALUES_METHOD } from "./values.ts"

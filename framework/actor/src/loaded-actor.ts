@@ -129,7 +129,7 @@ export class LoadedActor implements LargeFieldMarks {
     return this.#phase === "finished"
   }
 
-  hasAnsweredInBatch({ key }: IdempotentCall): boolean {
+  hasAnsweredInBatch({ key }: Pick<IdempotentCall, "key">): boolean {
     return this.#answered?.has(key) === true
   }
 

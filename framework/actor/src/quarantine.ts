@@ -26,6 +26,13 @@ export interface ClassQuarantine extends Omit<QuarantinedMethod, "key"> {
   readonly untilMs: number
 }
 
+/** The methods that a partition refuses, because their calls have been stuck. */
+export interface QuarantineView {
+  /** The results of `refusalOf` change only if this list does. */
+  activeAt(nowMs: number): ReadonlyArray<QuarantinedMethod>
+  refusalOf(call: ActorCall, nowMs: number): string | undefined
+}
+
 /** The period after the first and the second stuck call. Each further one doubles it. */
 const PERIOD_MS = 600_000
 const PERIOD_MS_MAX = 24 * 3_600_000

@@ -42,11 +42,12 @@ export function httpProblemOf(error: unknown): HttpProblem | undefined {
   const { status, title, detail, retryAfter } = KINDS[name] as ProblemKind // checked above
   const { tookEffect = "no" } = error as Partial<LockstepError> // other errors precede the call
   const { code, data } = name === "ActorError" ? (error as ActorError) : { code: name, data: undefined } // by its tag
+  const text = detail ?? detailOf(error, name)
   return {
     type: `urn:lockstep:problem:${name}`,
     title,
     status,
-    detail: detail ?? detailOf(error, name),
+    detail: tookEffect === "unknown" ? text.replace("Nothing was executed", UNREAD_KEY) : text,
     code,
     tookEffect,
     ...(data !== undefined && { data }),
@@ -64,6 +65,8 @@ interface ProblemKind {
 
 const REPEAT =
   "Repeat the request with the same Idempotency-Key. Without a key, check the actor's state first."
+
+const UNREAD_KEY = "Only an earlier request with this Idempotency-Key can have taken effect"
 
 const UNAVAILABLE: ProblemKind = {
   status: 503,

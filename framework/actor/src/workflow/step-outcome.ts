@@ -9,6 +9,7 @@ import {
   encodeRefusedOutcome,
   writeThrownErrorOutcome,
   type RefusalReason,
+  refusalReasonOf,
   isException,
   type ValueForm,
 } from "@lockstep/core"
@@ -160,6 +161,39 @@ export function isFailedCall(outcome: Uint8Array): boolean {
   if (settled === undefined || "value" in settled) return false
   const { error } = settled
   return isUnexpected(error) && (error.isException || error.tookEffect === "no")
+}
+
+/**
+ * Whether each refusal ends without anybody's help, so that a run repeats its call. The workflow's code gets any other
+ * refusal as an error. Replicas vote on the consequences.
+ */
+const IS_PASSING: Readonly<Record<RefusalReason, boolean>> = {
+  Backlogged: true,
+  // No receiver of this version refuses a step for one of the next three reasons.
+  Throttled: true,
+  Moved: true,
+  Postponed: true,
+  // A request waits at its receiver during a quarantine, so this call has been stuck itself.
+  Stuck: false,
+  // These need other code, other arguments or an operator.
+  UnknownActor: false,
+  UnknownMethod: false,
+  InvalidArgument: false,
+  Forbidden: false,
+  StateUnsupported: false,
+  QueryChangedState: false,
+  // These calls may have taken effect.
+  ResultUnsupported: false,
+  ResultTooLarge: false,
+  Nondeterminism: false,
+  AsyncCommand: false,
+  SessionExpired: false,
+  NumberReused: false,
+}
+
+export function isPassingRefusal(outcome: Uint8Array): boolean {
+  const reason = refusalReasonOf(outcome)
+  return reason !== undefined && IS_PASSING[reason]
 }
 
 /** The failures that Lockstep records in the form of a thrown error. */

@@ -289,7 +289,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
       const limit = exceededLimitOf(answer.outcomes[index])
       if (limit === undefined || call === undefined) return call
       const error = (): LockstepError => rateLimitError(this.#options.client, limit)
-      this.emit({ _tag: "Fail", call, error: error(), calls })
+      this.emit({ _tag: "Fail", call, error: error(), calls, isOutcome: true })
       // The queued calls were accepted without regard to the limit.
       if (this.#backoff.handleThrottled(limit, this.#nowMs)) this.#failDrafts(this.#queues.drop(), error)
       return undefined

@@ -1,4 +1,4 @@
-import { type ActorDefinition, usesWorkflows } from "@lockstep/actor"
+import { type ActorDefinition, type QuarantineView, usesWorkflows } from "@lockstep/actor"
 import {
   type Digest,
   type GroupName,
@@ -31,6 +31,7 @@ import { RunReview } from "./run-review.ts"
 import { Runs } from "./runs.ts"
 import { BacklogPolicy } from "./backlog-policy.ts"
 import { DeadLetters } from "./dead-letters.ts"
+import { DeferredMessages } from "./deferred-messages.ts"
 import { WaitingMessages } from "./waiting-messages.ts"
 import type { OutboxHandover } from "./handover.ts"
 import { type HeldMessage, heldMessagesIn } from "./held-messages.ts"
@@ -52,6 +53,8 @@ export interface OutboxOptions {
   readonly semantics?: () => number
   /** Returns the digest of the build that executes the current or next step, if the log names one. */
   readonly activeBuild?: () => Digest | undefined
+  /** Returns the quarantine that `takeReady` respects. It must be part of the replicated state. */
+  readonly replicatedQuarantine?: () => QuarantineView
 }
 
 /** The consequences for an outbox of its partition's split state. */
@@ -126,10 +129,16 @@ export class OutboxState {
     this.features = store.named("f", flag, { added: invalidate, removed: invalidate })
     this.leases = new PauseLeases(this.features, logId)
     this.review = new RunReview(this.runs, this.features, () => this.#deployment)
-    this.waiting = new WaitingMessages(store, {
-      added: (delivery) => this.#charge(delivery, 1),
-      removed: (delivery) => this.#charge(delivery, -1),
-    })
+    this.waiting = new WaitingMessages(
+      store,
+      {
+        added: (delivery) => this.#charge(delivery, 1),
+        removed: (delivery) => this.#charge(delivery, -1),
+      },
+      new DeferredMessages(() =>
+        this.rules.outlastsRefusals ? options.replicatedQuarantine?.() : undefined,
+      ),
+    )
     this.inbox = this.waiting.rows
     this.deadLetters = new DeadLetters(store, backlog)
     this.held = heldMessagesIn(store, backlog)

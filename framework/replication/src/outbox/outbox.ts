@@ -169,9 +169,15 @@ export class TransactionalOutbox {
   get dueMs(): number | undefined {
     if (this.policy.isStopped) return undefined
     if (this.review.isDue || this.splits.mayRelease) return 0
-    if (this.#state.waiting.first(({ message }) => !this.policy.isHeld(message.type)) !== undefined) return 0
+    const { waiting, nowMs } = this.#state
+    if (waiting.first(nowMs, ({ message }) => !this.policy.isHeld(message.type)) !== undefined) return 0
     const timer = this.timers.nextOf((type) => this.scheduler.roomOf(type) > 0)
-    const dueMs = Math.min(timer?.dueMs ?? Infinity, this.expiryDueMs, this.runs.dueMs ?? Infinity)
+    const dueMs = Math.min(
+      timer?.dueMs ?? Infinity,
+      this.expiryDueMs,
+      this.runs.dueMs ?? Infinity,
+      waiting.deferred.dueMs,
+    )
     return dueMs === Infinity ? undefined : dueMs
   }
 
@@ -259,7 +265,7 @@ export class TransactionalOutbox {
       (count < countMax || (number <= lastWaiting && (turns.get(type) ?? 0) < countMax)) &&
       !this.policy.isHeld(type)
     for (; !this.policy.isStopped; count++) {
-      const delivery = this.#state.waiting.first(isEligible)
+      const delivery = this.#state.waiting.first(this.#state.nowMs, isEligible)
       if (delivery === undefined) return
       const { type } = delivery.message
       turns.set(type, (turns.get(type) ?? 0) + 1)

@@ -25,6 +25,8 @@ export interface OutboxRules {
   readonly readsRules4Entries: boolean
   /** Whether every class reads the wire form. If not, only those with the option `values` do. */
   readonly keepsValues: boolean
+  /** Whether messages wait for the end of a quarantine, and a run repeats a call after a passing refusal. If not, both fail. */
+  readonly outlastsRefusals: boolean
 }
 
 export function outboxRulesOf(semantics: number): OutboxRules {
@@ -43,6 +45,7 @@ const RULES_3: OutboxRules = {
   hasProbes: false,
   detailsEffectErrors: false,
   readsRules4Entries: false,
+  outlastsRefusals: false,
   keepsValues: false,
 }
 
@@ -57,7 +60,8 @@ const RULES_4: OutboxRules = {
   hasProbes: true,
   detailsEffectErrors: true,
   readsRules4Entries: true,
+  outlastsRefusals: false,
   keepsValues: false,
 }
 
-const CURRENT_RULES: OutboxRules = { ...RULES_4, keepsValues: true }
+const CURRENT_RULES: OutboxRules = { ...RULES_4, keepsValues: true, outlastsRefusals: true }

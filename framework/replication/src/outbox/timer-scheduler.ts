@@ -49,6 +49,13 @@ export class TimerScheduler {
     })
   }
 
+  /** Delivers a message to its receiver, an actor of this partition, once more after a delay. */
+  redeliver(message: Message, afterMs: number): void {
+    const { address, nowMs } = this.#state
+    const payload = encodeTimerPayload(address.group, message)
+    this.set(message, { dueMs: nowMs + afterMs, everyMs: 0, name: "", backlogBytes: 0, payload })
+  }
+
   /** Removes a timer, and recalls a local firing whose handler has not run. */
   cancel(timer: Timer | undefined): void {
     if (timer === undefined) return

@@ -1,3 +1,4 @@
+import type { DeferredMessages } from "./deferred-messages.ts"
 import { type Delivery, deliveryCodec } from "./inbox.ts"
 import { isLooping } from "./message.ts"
 import { MinHeap } from "./min-heap.ts"
@@ -17,9 +18,12 @@ const STALE_MIN = 1024
 /** The inbox of a partition, indexed by receiving class, so that no class has to wait for another. */
 export class WaitingMessages {
   readonly rows: RowTable<number, Delivery>
+  /** Their rows stay in the inbox, but their queues lack them. */
+  readonly deferred: DeferredMessages
   readonly #queues = new Map<string, ClassQueue>()
 
-  constructor(store: RowStore, observer: RowObserver<Delivery>) {
+  constructor(store: RowStore, observer: RowObserver<Delivery>, deferred: DeferredMessages) {
+    this.deferred = deferred
     this.rows = store.numbered("i", deliveryCodec, {
       added: (delivery) => {
         observer.added(delivery)
@@ -28,6 +32,7 @@ export class WaitingMessages {
       removed: (delivery) => {
         observer.removed(delivery)
         this.#unindex(delivery)
+        deferred.forget(delivery)
       },
     })
   }
@@ -36,11 +41,15 @@ export class WaitingMessages {
     return (this.#queues.get(type)?.looping ?? 0) > 0
   }
 
-  /** Returns the earliest delivery that is the first of its class, and passes the test. */
-  first(isEligible: (delivery: Delivery) => boolean): Delivery | undefined {
+  /** Returns the earliest delivery that is the first of its class, and passes the test. Skips the deferred ones. */
+  first(nowMs: number, isEligible: (delivery: Delivery) => boolean): Delivery | undefined {
+    const { deferred } = this
+    for (const delivery of deferred.takeReleased(nowMs))
+      this.#queues.get(delivery.message.type)?.heap.push(delivery)
     let earliest: Delivery | undefined
     for (const { heap } of this.#queues.values()) {
-      while (heap.first !== undefined && !this.#isCurrent(heap.first)) heap.removeFirst()
+      while (heap.first !== undefined && (!this.#isCurrent(heap.first) || deferred.defer(heap.first, nowMs)))
+        heap.removeFirst()
       const { first } = heap
       if (first !== undefined && first.number < (earliest?.number ?? Infinity) && isEligible(first))
         earliest = first

@@ -1,4 +1,4 @@
-import type { ActorDefinition, CrdtAdapter, Determinism } from "@lockstep/actor"
+import type { ActorDefinition, CrdtAdapter, Determinism, QuarantineView } from "@lockstep/actor"
 import type {
   ClientId,
   ReadConsistency,
@@ -242,6 +242,8 @@ export interface ReplicaOptions extends PartitionMembership {
   readonly actorHeadroom?: () => number
   /** Whether the heap is so full that the replica must hold as few decoded actors as it can. No result depends on it. */
   readonly isHeapCrowded?: () => boolean
+  /** The methods that this replica's executor refuses. Their messages wait. */
+  readonly localQuarantine?: QuarantineView
   /**
    * Digests of the checkpoint buckets that this replica already has, from an earlier download or from its own
    * checkpoint. A state transfer does not download these buckets again.
@@ -608,6 +610,8 @@ export type ClientOutput<Call> =
       readonly call: Call
       readonly error: LockstepError
       readonly calls?: ReadonlyArray<Call | undefined>
+      /** Set if the error is the outcome of the call's admission, which has looked up its idempotency key. */
+      readonly isOutcome?: true
     }
   /**
    * The roster may have changed. The I/O layer must read the roster from the NATS stream's metadata, and

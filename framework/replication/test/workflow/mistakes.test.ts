@@ -246,6 +246,71 @@ describe("too many open runs", () => {
     expect(world.status(world.start("main", "c")).state).toBe("running")
   })
 
+  describe.each(["fail", "suspend"] as const)("with onFailure %s", (onFailure) => {
+    const bodies: Record<string, Body> = {
+      *main(context) {
+        yield* context.sleep(1000)
+        return yield* near(context, "child").go("note", "child")
+      },
+      *undone(context) {
+        context.undo(near(context, "child").go("note", "undo"))
+        yield* context.sleep(1000)
+        throw new ActorError("No")
+      },
+      *note(context, _, text) {
+        return yield* near(context).note(String(text))
+      },
+      filler: (context) => context.sleep("1 minute")[Symbol.iterator](),
+    }
+    const refused = (name: string, semantics?: number) => {
+      const world = new FlowWorld(bodies, { onFailure })
+      if (semantics !== undefined) world.useRules(semantics)
+      world.near.limit({ partitionBacklogBytes: 2000 })
+      const id = world.start(name)
+      world.start("filler", "b")
+      world.advance(20_000, 500)
+      return { world, id }
+    }
+
+    it("let a run wait for its child, also across a restart", () => {
+      const { world, id } = refused("main")
+      expect([world.status(id).state, world.notes("child")]).toEqual(["running", []])
+      const { history } = world.row(id)
+      world.restart()
+      world.advance(20_000, 500)
+      expect(world.row(id).history).toBe(history)
+      world.advance(30_000, 500)
+      expect([world.result(id), world.notes("child")]).toEqual(["child", ["child"]])
+    })
+
+    it("let a compensation wait", () => {
+      const { world, id } = refused("undone")
+      expect(world.status(id).state).toBe("compensating")
+      world.advance(50_000, 500)
+      expect(world.status(id)).toMatchObject({ state: "failed", error: { code: "No" } })
+      expect([world.notes("child"), world.near.outbox.deadLetterCount]).toEqual([["undo"], 0])
+    })
+
+    it("start no child for a run that was cancelled or terminated while it waited", () => {
+      for (const [action, state] of [
+        ["cancel", "cancelled"],
+        ["terminate", "terminated"],
+      ] as const) {
+        const { world, id } = refused("main")
+        world.act(action, id)
+        world.advance(6000, 500)
+        expect([world.status(id).state, world.near.outbox.timers.size]).toEqual([state, 0])
+        world.advance(50_000, 500)
+        expect(world.notes("child")).toEqual([])
+      }
+    })
+
+    it("end or suspend the run under execution rules 4", () => {
+      const { world, id } = refused("main", 4)
+      expect(world.status(id).state).toBe(onFailure === "fail" ? "failed" : "suspended")
+    })
+  })
+
   it("stop a workflow that starts itself without end", () => {
     const world = new FlowWorld({
       *main(context) {

@@ -377,10 +377,11 @@ export class PartitionClient {
     if (this.#metrics !== undefined && waiting.sinceMs !== undefined)
       this.#metrics.failed(waiting.callee, error, this.#nowMs - waiting.sinceMs)
     addRefusalToMessage(error, this.#connection)
-    rememberFailedCall(error, this, waiting.request)
+    const told = failed.isOutcome === true ? error : waiting.withUnreadKey(error)
+    rememberFailedCall(told, this, waiting.request)
     const [{ group }, kind] = [this.#options, this.#otherKind]
     waiting.reject(
-      kind === undefined ? error : replicationModeMismatchError(waiting.callee.definition, { group, kind }),
+      kind === undefined ? told : replicationModeMismatchError(waiting.callee.definition, { group, kind }),
     )
   }
 

@@ -1,4 +1,4 @@
-import { type ActorCallTarget, decodeResult } from "@lockstep/actor"
+import { type ActorCallTarget, decodeResult, hasIdempotencyKey } from "@lockstep/actor"
 import {
   ActorError,
   type CanonicalValue,
@@ -11,6 +11,8 @@ import {
   type ByteSlice,
   isDefect,
   isException,
+  type RefusalReason,
+  withUnreadKey,
   type ValueForm,
 } from "@lockstep/core"
 import type { Reads, SubmittedCall } from "@lockstep/replication"
@@ -124,9 +126,16 @@ export class PendingCall implements SubmittedCall {
         return this.#return(outcome.value)
       case "Threw":
         return this.reject(actorErrorOf(this.callee, outcome))
-      case "Refused":
-        return this.reject(refusalErrorOf(this.callee, outcome))
+      case "Refused": {
+        const error = refusalErrorOf(this.callee, outcome)
+        return this.reject(PRECEDES_KEY.has(outcome.reason) ? this.withUnreadKey(error) : error)
+      }
     }
+  }
+
+  /** Returns the error to report if no replica has looked up the call's idempotency key. */
+  withUnreadKey(error: LockstepError): LockstepError {
+    return hasIdempotencyKey(this.args) ? withUnreadKey(error) : error
   }
 
   #return(value: CanonicalValue): void {
@@ -137,6 +146,9 @@ export class PendingCall implements SubmittedCall {
     }
   }
 }
+
+/** The refusals that a replica gives without a look at the call's idempotency key. */
+const PRECEDES_KEY: ReadonlySet<RefusalReason> = new Set(["Forbidden", "UnknownActor", "UnknownMethod"])
 
 function actorErrorOf(callee: ActorCallTarget, outcome: Outcome & { _tag: "Threw" }): ActorError {
   const { code, data, isUndone } = outcome

@@ -1,4 +1,4 @@
-import { ActorError, Diverged, LockstepError, NoQuorum, OutcomeUnknown } from "@lockstep/core"
+import { ActorError, Diverged, LockstepError, NoQuorum, OutcomeUnknown, SessionExpired } from "@lockstep/core"
 import type { CallRequest } from "./pending-call.ts"
 
 /** The part of a client that sends and retries calls. */
@@ -57,8 +57,7 @@ export async function retry(error: LockstepError): Promise<unknown> {
   } catch (cause) {
     failure.hasRetryObtainedResult = cause instanceof ActorError
     if (isUndecided(cause)) failure.undecided = cause
-    else if (cause instanceof LockstepError && cause.tookEffect === "no" && failure.retried === retried)
-      failure.retried = undefined
+    else if (isRefusal(cause) && failure.retried === retried) failure.retried = undefined
     throw cause
   }
 }
@@ -73,6 +72,12 @@ export function hasRetryObtainedResult(error: LockstepError): boolean {
   const failure = calls.get(error)
   if (failure?.undecided !== undefined) return hasRetryObtainedResult(failure.undecided)
   return failure?.hasRetryObtainedResult === true
+}
+
+/** Whether this attempt has changed nothing, whatever an earlier call with its idempotency key has done. */
+function isRefusal(error: unknown): boolean {
+  if (!(error instanceof LockstepError) || error instanceof SessionExpired) return false
+  return error.tookEffect !== "yes"
 }
 
 function isUndecided(error: unknown): error is NoQuorum | OutcomeUnknown | Diverged {

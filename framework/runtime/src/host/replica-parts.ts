@@ -255,7 +255,10 @@ export class ReplicaComponents {
       actorHeadroom: processActorHeadroom,
       isHeapCrowded,
       ...(mode.traits.executes === "all" && this.#stateMachineOptions()),
-      ...(mode.traits.executes !== "all" && { shipments: replications }),
+      ...(mode.traits.executes !== "all" && {
+        shipments: replications,
+        localQuarantine: this.#setup.quarantine,
+      }),
       ...(mode.checkReadQuorum !== undefined && { quorums: new QuorumTracer(this.#place) }),
       ...(options.actorBytesMax !== undefined && { actorBytesMax: options.actorBytesMax }),
       ...(this.journal && { journal: this.journal.records() }),

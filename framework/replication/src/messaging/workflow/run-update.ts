@@ -189,12 +189,29 @@ export class RunUpdate {
     this.#carryOut(outputs)
   }
 
-  /** Ends a call with its reply. After a restore, a reply may be for a step that had this number before. */
-  reply(step: number, outcome: Uint8Array, { senderType, senderKey }: Message): void {
-    const spec = this.#live.execution.open.get(step)?.spec
-    if (spec === undefined || !("member" in spec)) return
-    const isFromCallee = spec.definition.type === senderType && spec.key === senderKey
-    if (isFromCallee || !this.#around.rules.rescuesRuns) this.end(step, outcome)
+  /** Ends a call with its reply. */
+  reply(step: number, outcome: Uint8Array, reply: Message): void {
+    if (this.#callAnsweredBy(step, reply) !== undefined) this.end(step, outcome)
+  }
+
+  /** Repeats a call after a passing refusal. One that the code no longer needs ends as cancelled. */
+  repeat(step: number, refusal: Message): void {
+    const call = this.#callAnsweredBy(step, refusal)
+    if (call === undefined) return
+    if (call.isCancelled) return this.end(step, unexecutedOutcome("Cancelled", "the step was cancelled"))
+    // Further notes would add to the backlog whose end the run waits for.
+    const notes = eventsOf(this.#run.history).map(noteOf)
+    if (!notes.some((note) => note?._tag === "Failed" && note.step === step))
+      this.#note(failedNoteOf(step, failureOf(refusal.args)))
+    this.#call(call)
+  }
+
+  /** After a restore, a reply may be for a step that had this number before. */
+  #callAnsweredBy(step: number, { senderType, senderKey }: Message): RecordedStep | undefined {
+    const call = this.#live.execution.open.get(step)
+    if (call === undefined || !("member" in call.spec)) return undefined
+    const isFromCallee = call.spec.definition.type === senderType && call.spec.key === senderKey
+    return isFromCallee || !this.#around.rules.rescuesRuns ? call : undefined
   }
 
   cancel(): void {

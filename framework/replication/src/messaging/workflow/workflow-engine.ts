@@ -10,6 +10,7 @@ import {
   failureOutcome,
   formatRunId,
   hasWorkflows,
+  isPassingRefusal,
   isSampled,
   limitOutcome,
   methodUnder,
@@ -48,7 +49,13 @@ import {
   makeOutcomeBare,
   type ValueForm,
 } from "@lockstep/core"
-import { isSameStep, markedOutcomeOf, type StepAddress } from "../../outbox/message.ts"
+import {
+  isLooping,
+  isSameStep,
+  markedOutcomeOf,
+  type Message,
+  type StepAddress,
+} from "../../outbox/message.ts"
 import { failureOf } from "../../outbox/failure.ts"
 import { type Delivery, senderStepOf } from "../../outbox/inbox.ts"
 import type { ActionOrigin, RunAction, WorkflowHooks } from "../../outbox/outbox-ports.ts"
@@ -98,6 +105,8 @@ const LIVE_RUNS_MAX = 2000
 const CHECKED_HISTORY_BYTES_MAX = 4096
 /** A run that the code does not match tries again after this long, and whenever its status is read. */
 const RESUME_INTERVAL_MS = 60_000
+/** A call is repeated this long after a passing refusal. */
+const REPEAT_INTERVAL_MS = 5000
 /** One entry reviews at most this many runs, and stops once their arguments and histories have this size. */
 const REVIEWED_RUNS_MAX = 200
 const REVIEWED_BYTES_MAX = 256 * 1024
@@ -175,9 +184,30 @@ export class WorkflowEngine implements WorkflowHooks {
     const rules = workflowRulesOf(this.#entry.semantics)
     const outcome = isProbe ? REPLY_LOST : rules.marksErrors ? markedOutcomeOf(message) : message.args
     const input = { _tag: "End", step, atMs: this.#entry.nowMs, outcome } as const
-    if (this.#isOutcomeFor(this.#outbox.runs.get(token), outcome))
-      this.#update(token, (update) => update.reply(step, outcome, message), input)
+    const run = this.#outbox.runs.get(token)
+    if (run === undefined || !this.#isOutcomeFor(run, outcome)) return true
+    if (this.#mayOutlast(run, message, outcome)) this.#repeatLater(run, step, delivery)
+    else this.#update(token, (update) => update.reply(step, outcome, message), input)
     return true
+  }
+
+  /** Runs that start each other without end would fill the backlog for good, so a refusal ends such a chain. */
+  #mayOutlast(run: Run, reply: Message, outcome: Uint8Array): boolean {
+    if (!this.#outbox.rules.outlastsRefusals || !isPassingRefusal(outcome)) return false
+    return !isLooping({ ...reply, hops: run.hops })
+  }
+
+  /** A timer brings the refusal back, and the run then repeats the call. A suspended run lets the timer go round. */
+  #repeatLater({ token }: Run, step: number, { message, timer }: Delivery): void {
+    let isPending = true
+    if (timer !== 0)
+      this.#update(token, (update) => {
+        update.repeat(step, message)
+        isPending = false
+      })
+    const run = this.#outbox.runs.get(token)
+    if (isPending && run !== undefined && isOpen(run))
+      this.#outbox.scheduler.redeliver(message, REPEAT_INTERVAL_MS)
   }
 
   probe(token: string, group: GroupName): void {

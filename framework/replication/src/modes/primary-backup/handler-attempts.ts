@@ -32,6 +32,8 @@ export class HandlerAttempts {
   readonly #lastInherited: number
   /** The inherited messages that this primary has counted, each with whether it was a suspect before that. */
   readonly #counted = new WeakMap<Delivery, boolean>()
+  /** The methods for whose quarantine a message has been blamed. */
+  readonly #blamed = new Set<string>()
 
   constructor(outbox: TransactionalOutbox, self: Incarnation, fateOf: (process: Incarnation) => ProcessFate) {
     this.#self = self
@@ -49,6 +51,17 @@ export class HandlerAttempts {
   isSuspect(delivery: Delivery): boolean {
     if (delivery.number > this.#lastInherited) return false
     return this.#counted.get(delivery) ?? this.#outbox.attempts.get(delivery.number) !== undefined
+  }
+
+  /**
+   * Whether a message whose handler is in quarantine is taken for its cause. The first inherited one of each method is.
+   * It must fail, because it would end the process again after every period.
+   */
+  blames({ number, message: { type, member } }: Delivery): boolean {
+    const method = `${type}/${member}`
+    if (number > this.#lastInherited || this.#blamed.has(method)) return false
+    this.#blamed.add(method)
+    return true
   }
 
   /** Records an attempt in the outbox's current step. Returns false if the message has none left. */

@@ -3,6 +3,7 @@ import { asBuffer, BATCH_OUTCOME_BYTES_MAX, splitOutcomes, refusalReasonOf } fro
 import { deadLetterEventsOf } from "../../messaging/dead-letter-event.ts"
 import { Relay } from "../../messaging/delivery/relay.ts"
 import type { MessagingEntry, MessagingItem } from "../../outbox/entry.ts"
+import { DeferredMessages } from "../../outbox/deferred-messages.ts"
 import { failureOf } from "../../outbox/failure.ts"
 import { type DeadLetter, type Delivery, receivedMessageOf } from "../../outbox/inbox.ts"
 import type { ActionOrigin, TransactionalOutbox } from "../../outbox/outbox.ts"
@@ -73,6 +74,7 @@ export class PrimaryMessaging {
   readonly #host: MessagingHost
   readonly #mailboxes: Mailboxes
   readonly #attempts: HandlerAttempts
+  readonly #deferred = new DeferredMessages(() => this.#state.options.localQuarantine)
   readonly #steps: Array<UncommittedStep> = []
   readonly #changes: Array<MessagingEntry> = []
   /** The outbox's last number at the last step. Deliveries with higher numbers are new. */
@@ -182,9 +184,10 @@ export class PrimaryMessaging {
   /** A handler starts only once its message is committed, so every primary gives it the same `context.id`. */
   #releaseCommitted(): void {
     const { store, emit } = this.#state
+    for (const delivery of this.#deferred.takeReleased(this.#state.wallMs)) this.#post(delivery)
     const waiting = this.#steps.findIndex(({ position }) => position > store.committed)
     for (const step of this.#steps.splice(0, waiting < 0 ? this.#steps.length : waiting)) {
-      for (const delivery of step.arrivals) this.#mailboxes.add(delivery)
+      for (const delivery of step.arrivals) this.#post(delivery)
       for (const event of deadLetterEventsOf(step.letters)) emit({ _tag: "Report", event })
       this.#uncommittedMessages -= step.handled
       if (step.counted === undefined) continue
@@ -192,6 +195,14 @@ export class PrimaryMessaging {
       this.#mailboxes.putBack(step.counted)
       if (this.#suspect?.run === step.counted) this.#suspect = undefined
     }
+  }
+
+  /** Passes a committed message to its mailbox, unless it must wait for the end of a quarantine. */
+  #post(delivery: Delivery): void {
+    const [deferred, { wallMs }] = [this.#deferred, this.#state]
+    if (!this.#outbox.isWaiting(delivery)) return
+    const isBlamed = deferred.isQuarantined(delivery, wallMs) && this.#attempts.blames(delivery)
+    if (isBlamed || !deferred.defer(delivery, wallMs)) this.#mailboxes.add(delivery)
   }
 
   /** Makes the changes that need no actor: those of operators, of the relay, of due timers, and of retention. */

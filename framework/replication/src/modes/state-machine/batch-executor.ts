@@ -8,7 +8,9 @@ import {
   type CommandPosition,
   type Stopwatch,
   type ResolvedMethod,
-  KEYS_METHOD,
+  type ArrivingCall,
+  isMisplaced,
+  screenCall,
   VALUES_METHOD,
 } from "@lockstep/actor"
 import {
@@ -25,12 +27,10 @@ import {
   type SessionTable,
   SPAN_ID_LENGTH_MAX,
   commandTraceOf,
-  throttledRefusalFor,
   VOTE_TRACE_SPAN_IDS_MAX,
   type VoteTraceSpanIds,
   writeRefusedOutcome,
   ownCopyOf,
-  stuckRefusalFor,
   readerOf,
 } from "@lockstep/core"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
@@ -40,6 +40,8 @@ import { type ExecutionGate } from "./execution-gate.ts"
 import type { SplitTracker } from "../../split/tracker.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
+
+type ReusedCall = { -readonly [Field in keyof ArrivingCall]: ArrivingCall[Field] }
 
 /**
  * Executes the log entries that contain a batch of commands or a request to open a session. Each batch is
@@ -151,32 +153,35 @@ export class BatchExecutor {
     }
   }
 
-  /** Whether a call names an actor of another partition. The built-in methods of runs have no resolved `target`. */
-  isForeign(
-    { methods }: Batch,
-    { method, key }: BatchCommand,
-    target: ResolvedMethod | RefusalReason,
-  ): boolean {
-    const { ownership } = this.#split
+  /** Whether a call names an actor of another partition. */
+  isForeign(target: ResolvedMethod, { key }: BatchCommand): boolean {
+    const [{ ownership }, { definition, member, rules }] = [this.#split, target]
     if (ownership === undefined) return false
-    if (typeof target === "object") {
-      if (target.member === KEYS_METHOD) return false
-      if (!ownership.storesForeignActors && this.#actors.isResident(target, key)) return false
-    }
-    return ownership.isForeign({ type: methods[method]?.type ?? "", key })
+    const isStored = this.#actors.isResident(target, key)
+    return isMisplaced({ type: definition.type, key, member: member.name, rules, isStored }, ownership)
   }
 
   #apply(batch: Batch, semantics: number, isReplayed: boolean): StoredBatchResult {
     const observer = isReplayed ? undefined : this.#observer
     const stopwatch = isReplayed ? undefined : this.#stopwatch
-    const budget = this.limiter.budgetOfClient(batch.client)
     const [writer, { ownership }] = [this.#outcomes, this.#split]
     writer.reset()
     const room = this.#sessions.outcomeCapacityBytes(batch)
     const nowMs = this.#nowMs
     const targets = batch.methods.map(({ type, member }) => this.#actors.find(type, member, semantics))
     const { client: caller, session, number } = batch
-    // One object is reused for all commands: nothing reads it after a command ends.
+    // These objects are reused for all commands: nothing reads them after a command ends.
+    const call: ReusedCall = {
+      type: "",
+      key: "",
+      member: "",
+      rules: undefined,
+      isStored: false,
+      caller,
+      throttle: this.#throttleOf(caller, isReplayed),
+      ownership,
+      gate: this.#gate,
+    }
     const [outbox, log, seq] = [this.#outbox, this.#log, this.#cursor.seq]
     const position = {
       log,
@@ -207,22 +212,15 @@ export class BatchExecutor {
         this.#actors.execute(writer, target, command, position)
         continue
       }
-      if (budget !== undefined && !budget.bucket.take(nowMs)) {
-        if (!isReplayed) budget.throttled++
-        writeRefusedOutcome(writer, ...throttledRefusalFor(caller, budget.bucket.share))
-        continue
-      }
-      if (ownership !== undefined && this.isForeign(batch, command, target)) {
-        writeRefusedOutcome(writer, ...ownership.refusalFor(caller))
-        continue
-      }
+      this.#describe(call, batch, command, target)
+      const refusal = screenCall(call)
       if (typeof target === "string") {
-        this.#answerUnhosted(batch, command, target)
+        if (refusal === undefined) this.#answerUnhosted(batch, command, target)
+        else writeRefusedOutcome(writer, refusal.reason, refusal.detail)
         continue
       }
-      const stuck = this.#gate.admit(target.definition.type, command.key, target.member.name)
-      if (stuck !== undefined) {
-        writeRefusedOutcome(writer, ...stuckRefusalFor(caller, stuck))
+      if (refusal !== undefined) {
+        this.#actors.refuse(writer, refusal, target, command, position)
         continue
       }
       position.backlog =
@@ -266,6 +264,33 @@ export class BatchExecutor {
     if (spans !== undefined) this.#spans.set(answer, spans)
     observer?.batchEnds?.(answer.outcomes, answer.count)
     return answer
+  }
+
+  /** Returns undefined for a caller without a rate limit. */
+  #throttleOf(client: string, isReplayed: boolean): ArrivingCall["throttle"] {
+    const budget = this.limiter.budgetOfClient(client)
+    if (budget === undefined) return undefined
+    const nowMs = this.#nowMs
+    return () => {
+      if (budget.bucket.take(nowMs)) return undefined
+      if (!isReplayed) budget.throttled++
+      return budget.bucket.share
+    }
+  }
+
+  /** The built-in methods of runs have no resolved `target`. */
+  #describe(
+    call: ReusedCall,
+    { methods }: Batch,
+    { method, key }: BatchCommand,
+    target: ResolvedMethod | string,
+  ): void {
+    const isHosted = typeof target === "object"
+    call.type = isHosted ? target.definition.type : (methods[method]?.type ?? "")
+    call.key = key
+    call.member = isHosted ? target.member.name : ""
+    call.rules = isHosted ? target.rules : undefined
+    call.isStored = isHosted && call.ownership !== undefined && this.#actors.isResident(target, key)
   }
 
   /**

@@ -5,6 +5,7 @@ import {
   type CommandPosition,
   commandIdentityOf,
   isObserved,
+  screenCall,
   type Stopwatch,
 } from "@lockstep/actor"
 import { ByteWriter, sliceOf, invariant } from "@lockstep/core"
@@ -73,8 +74,15 @@ export class MessageExecutor {
         actions: undefined,
         failure: { code: target, detail: `this group hosts no ${type}/${member}` },
       }
-    const stuck = this.#gate.admit(type, key, member)
-    if (stuck !== undefined) return { actions: undefined, failure: { code: "Stuck", detail: stuck } }
+    const refusal = screenCall({
+      type,
+      key,
+      member,
+      caller: "",
+      message,
+      rules: target.rules,
+      gate: this.#gate,
+    })
     const { routes } = this.#outbox
     const position = {
       log,
@@ -93,6 +101,13 @@ export class MessageExecutor {
     const command = { key, ...sliceOf(args) }
     const writer = this.#outcome
     writer.reset()
+    if (refusal !== undefined) {
+      this.#actors.refuse(writer, refusal, target, command, position)
+      const outcome = writer.view()
+      // Without an outcome, a step takes the refusal for an error that its callee has thrown.
+      const isAnswered = target.rules.answersEveryRepetition
+      return { actions: undefined, failure: failureOf(outcome), ...(isAnswered && { outcome }) }
+    }
     const execute = (): ReadonlyArray<Action> | undefined =>
       this.#actors.execute(writer, target, command, position)
     const lap = stopwatch?.start()

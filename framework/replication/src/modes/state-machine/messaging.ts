@@ -71,6 +71,7 @@ export class StateMachineMessaging {
       quorum: parts.voter.quorum,
       semantics: () => parts.semantics(),
       activeBuild: () => parts.activeBuild(),
+      replicatedQuarantine: () => parts.gate.quarantine,
     })
     this.#relay = new Relay(this.outbox, options.replica)
     const [{ outbox }, { actors, voter, gate }] = [this, parts]

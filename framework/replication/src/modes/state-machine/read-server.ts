@@ -113,7 +113,7 @@ export class ReadServer {
     writer.reset()
     for (const [index, query] of queries.entries()) {
       const target = targets[query.method]
-      const isOwn = typeof target === "object" && !execution.isForeign(batch, query, target)
+      const isOwn = typeof target === "object" && !execution.isForeign(target, query)
       if (isOwn && writer.length < REPLY_BYTES_MAX && this.#admits(target, query))
         this.#run(batch, target, query, batch.number + index)
       else writeRefusedOutcome(writer, "Postponed", "")

@@ -1,4 +1,11 @@
-import { type ActorClass, type ActorDefinition, defineActor, defineActors, Executor } from "@lockstep/actor"
+import {
+  type ActorClass,
+  type ActorDefinition,
+  defineActor,
+  defineActors,
+  Executor,
+  Quarantine,
+} from "@lockstep/actor"
 import { GroupName, OPERATOR_SOURCE, Partition, type ReplicaId } from "@lockstep/core"
 import {
   type ClientLimits,
@@ -76,6 +83,7 @@ export class LinkedGroups {
 /** The class is local because `Cluster`'s constructor already needs the group's name. */
 function groupOf(world: LinkedGroups, actorClass: ActorClass, options: LinkedGroupsOptions) {
   const name = GroupName(defineActor(actorClass).group ?? "")
+  const quarantine = new Quarantine()
   class LinkedCluster extends Cluster {
     readonly name = name
     /** The `context.id` of every handler that has started. */
@@ -85,6 +93,14 @@ function groupOf(world: LinkedGroups, actorClass: ActorClass, options: LinkedGro
     readonly wakes: Array<number> = []
     /** Executions on these keys end only with `finish()`. */
     readonly slow = new Set<string>()
+
+    override options(node: Node) {
+      return { ...super.options(node), localQuarantine: quarantine }
+    }
+
+    get quarantine(): Quarantine {
+      return quarantine
+    }
 
     override get membership() {
       return { ...super.membership, group: name, partition: options.partition ?? Partition(0) }
@@ -107,13 +123,18 @@ function groupOf(world: LinkedGroups, actorClass: ActorClass, options: LinkedGro
       const clock = (): number => this.nowMs + node.clockAheadMs
       const host = { clock, random: () => 0.5, uuid: () => "uuid", onUncaught: () => undefined }
       this.handled.push(...execution.commands.flatMap(({ message }) => message?.id ?? []))
-      new Executor({ definitions: build.definitions, ...host }).run(execution, (executed) => {
-        const end = (): void => {
-          if (node.protocol === protocol) node.inbox.push({ _tag: "Executed", executed })
-        }
-        if (execution.actors.some(({ key }) => this.slow.has(key))) this.lingering.push(end)
-        else end()
-      })
+      const admit = (type: string, key: string, member: string) =>
+        quarantine.refusalOf({ type, key, member }, clock())
+      new Executor({ definitions: build.definitions, gate: { admit }, ...host }).run(
+        execution,
+        (executed) => {
+          const end = (): void => {
+            if (node.protocol === protocol) node.inbox.push({ _tag: "Executed", executed })
+          }
+          if (execution.actors.some(({ key }) => this.slow.has(key))) this.lingering.push(end)
+          else end()
+        },
+      )
     }
 
     /** Ends the slow executions. */

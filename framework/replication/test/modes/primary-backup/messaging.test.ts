@@ -34,6 +34,39 @@ describe("messages at a primary", () => {
     )
   })
 
+  it("wait in order while their handler is in quarantine, from any group and as timers", () => {
+    const world = new LinkedGroups()
+    const { near, far } = world
+    far.quarantine.strike({ type: "Far", key: "a", member: "run" }, far.nowMs)
+    near.do(
+      "a",
+      { send: note("1"), far: true },
+      { send: note("other"), far: true, to: "b" },
+      { send: note("2"), far: true },
+    )
+    far.do("c", { send: note("timer"), far: true, options: { after: 500 }, to: "a" })
+    world.advance(1500)
+    expect([far.texts("a"), far.texts("b")]).toEqual([[], ["other"]])
+    far.quarantine.lift()
+    world.advance(500)
+    expect([far.texts("a"), far.outboxOf().deadLetterCount]).toEqual([["1", "2", "timer"], 0])
+  })
+
+  it("wait for a quarantine after a failover, except the first, which may have caused both", () => {
+    const world = new LinkedGroups()
+    const { near } = world
+    near.slow.add("b")
+    near.do("a", { send: note("stuck"), to: "b" }, { send: note("healthy"), to: "b" })
+    near.quarantine.strike({ type: "Agent", key: "b", member: "run" }, near.nowMs)
+    near.stop(near.leader)
+    near.finish()
+    world.advance(2000)
+    near.quarantine.lift()
+    world.advance(500)
+    const codes = Array.from(near.outboxOf().deadLetters(), ({ code }) => code)
+    expect([codes, near.texts("b")]).toEqual([["Stuck"], ["healthy"]])
+  })
+
   it("neither execute nor leave before the backups have their record", () => {
     const { near, far } = new LinkedGroups()
     near.do("a")

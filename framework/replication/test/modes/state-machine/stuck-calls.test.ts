@@ -3,11 +3,13 @@ import {
   Command,
   Query,
   Replicated,
+  type SendOptions,
   Workflow,
   type WorkflowContext,
   defineActors,
 } from "@lockstep/actor"
 import {
+  ActorError,
   type Build,
   CLIENT_CAPABILITY_MARKS,
   CORE_ENTRIES,
@@ -58,6 +60,43 @@ class Report {
   @Workflow()
   *publish(context: WorkflowContext) {
     yield* context.sleep(1000)
+  }
+
+  @Command()
+  double(): number {
+    return (this.pages *= 2)
+  }
+
+  /** Sends each of the commands to the report `a`. */
+  @Command()
+  mail(
+    members: ReadonlyArray<"render" | "double" | "add">,
+    options: SendOptions,
+    context: ActorContext,
+  ): void {
+    for (const member of members) context.send(Report, "a", options)[member]()
+  }
+
+  @Command()
+  cancel(name: string, context: ActorContext): void {
+    context.cancel(name)
+  }
+
+  @Workflow()
+  *order(context: WorkflowContext) {
+    yield* context.actor(Report, "a").render()
+  }
+
+  @Workflow({ onFailure: "suspend" })
+  *orderOrSuspend(context: WorkflowContext) {
+    yield* context.actor(Report, "a").render()
+  }
+
+  @Workflow()
+  *undoOrder(context: WorkflowContext) {
+    context.undo(context.actor(Report, "a").render())
+    yield* context.sleep(0)
+    throw new ActorError("No")
   }
 
   @Query()
@@ -401,6 +440,77 @@ describe("a quarantine in other partitions", () => {
     group.advance(3000)
     expect(value(group.call("render", "a"))).toBe(101)
   })
+})
+
+describe("healthy work for a method in quarantine", () => {
+  function quarantined() {
+    const { group, machines } = watchedGroup(endless)
+    group.settle(group.call("render", "a"))
+    machines.costOf = () => 0
+    const outbox = () => group.replica(r0).status.messaging?.().outbox
+    const states = () => Array.from(outbox()?.runs.unordered() ?? [], ({ state }) => state)
+    const pages = () => value(group.call("get", "a"))
+    const expectAgreement = (): void => {
+      const digests = [r0, r1, r2].map((name) => group.replica(name).status.messaging?.().outbox.digest())
+      expect([new Set(digests).size, outbox()?.deadLetterCount, group.seen.dissents]).toEqual([1, 0, []])
+    }
+    return { group, states, pages, expectAgreement }
+  }
+
+  it.each([
+    ["order", "running", "completed"],
+    ["orderOrSuspend", "running", "completed"],
+    ["undoOrder", "compensating", "failed"],
+  ])("waits as a step of %s, until the period ends", (workflow, during, after) => {
+    const { group, states, pages, expectAgreement } = quarantined()
+    group.call(workflow, "b")
+    group.advance(3000)
+    expect([states(), pages()]).toEqual([[during], 1])
+    for (const node of group.nodes.values()) node.clockAheadMs = group.log.aheadMs = 600_000
+    group.advance(3000)
+    expect([states(), pages()]).toEqual([[after], 101])
+    expectAgreement()
+  })
+
+  it("waits as a message, in order with its sender's later ones, and delays no other sender", () => {
+    const { group, pages, expectAgreement } = quarantined()
+    group.call("mail", "b", ["render", "double"], {})
+    group.put(STATE_MACHINE_ENTRIES.encode("CheckpointRequest", { ignored: Buffer.of() }), OPERATOR_SOURCE)
+    group.advance(500)
+    group.start(r1)
+    group.call("mail", "b", ["add"], {})
+    group.call("mail", "c", ["add"], {})
+    expect(pages()).toBe(2)
+    const { length } = group.log.entries
+    group.advance(3000)
+    expect(group.log.entries).toHaveLength(length)
+    group.put(encodeLift(), OPERATOR_SOURCE)
+    group.advance(1000)
+    expect(pages()).toBe((2 + 100) * 2 + 1)
+    expectAgreement()
+  })
+
+  it("waits as a timer, recurring or not, which can still be cancelled", () => {
+    const { group, pages, expectAgreement } = quarantined()
+    group.call("mail", "a", ["render"], { after: 1000 })
+    group.call("mail", "a", ["render"], { every: "1 minute", after: 1000, name: "beat" })
+    group.call("mail", "a", ["render"], { after: 1000, name: "recalled" })
+    group.call("mail", "a", ["add"], { after: 2000 })
+    group.advance(3000)
+    group.call("cancel", "a", "recalled")
+    expect(pages()).toBe(2)
+    group.put(encodeLift(), OPERATOR_SOURCE)
+    group.advance(1000)
+    expect(pages()).toBe(202)
+    expectAgreement()
+  })
+})
+
+it("suspends a run with onFailure whose own call is skipped", () => {
+  const { group } = watchedGroup(endless)
+  group.settle(group.call("orderOrSuspend", "b"))
+  const runs = group.replica(r0).status.messaging?.().outbox.runs.unordered() ?? []
+  expect(Array.from(runs, ({ state }) => state)).toEqual(["suspended"])
 })
 
 describe("a call that is only slow", () => {

@@ -48,7 +48,12 @@ export class ReferenceMessaging {
   }) {
     const { definitions, quorum } = options
     const place = { group: GroupName("simulated"), partition: Partition(0), partitions: 1, logId: "log" }
-    this.outbox = new TransactionalOutbox({ ...place, definitions, quorum })
+    this.outbox = new TransactionalOutbox({
+      ...place,
+      definitions,
+      quorum,
+      replicatedQuarantine: () => options.gate.quarantine,
+    })
     this.#quorum = quorum
     this.#roster = options.genesis
     this.#handle = options.handle

@@ -277,16 +277,19 @@ export class ReferenceExecutor {
         continue
       }
       const refusalBytes = this.#throttle(batch.client)
-      answer.bytes += refusalBytes
-      if (refusalBytes > 0) continue
       const method = batch.methods[command.method]
       const definition = method && this.#definitions.get(method.type)
       const member = method && definition?.members.get(method.member)
-      if (definition === undefined || member === undefined) continue
+      if (definition === undefined || member === undefined) {
+        answer.bytes += refusalBytes
+        continue
+      }
       const { key } = command
-      const stuck = this.#verdicts.gate.admit(definition.type, key, member.name)
-      if (stuck !== undefined) {
-        answer.bytes += encodeRefusedOutcome("Stuck", stuck).length
+      const stuck =
+        refusalBytes > 0 ? undefined : this.#verdicts.gate.admit(definition.type, key, member.name)
+      const isRefused = refusalBytes > 0 || stuck !== undefined
+      if (isRefused && this.#storedOutputOf({ definition, member, key }, command.args) === undefined) {
+        answer.bytes += stuck === undefined ? refusalBytes : encodeRefusedOutcome("Stuck", stuck).length
         continue
       }
       const trace = commandTraceOf(batch, command)
@@ -315,14 +318,16 @@ export class ReferenceExecutor {
 
   /** Runs a method, unless the call's idempotency key has a result. The keys outlive a deleted actor. */
   #runOnce(target: Target, payload: Uint8Array, position: CommandPosition): MethodResult {
-    const sent = decode(payload) as CallPayload // encoded by our own client or actor
-    const name = "key" in sent ? JSON.stringify([target.definition.type, target.key, sent.key]) : undefined
-    const before = name === undefined ? undefined : this.#answers.get(name)
-    if (before !== undefined && position.nowMs - before.atMs < IDEMPOTENCY_TTL_MS)
-      return { output: before.output, actions: undefined }
+    const [name, stored] = [keyNameOf(target, payload), this.#storedOutputOf(target, payload)]
+    if (stored !== undefined) return { output: stored, actions: undefined }
     const result = this.#run(target, payload, position)
     if (name !== undefined) this.#answers.set(name, { output: result.output, atMs: position.nowMs })
     return result
+  }
+
+  #storedOutputOf(target: Target, payload: Uint8Array): CallOutput | undefined {
+    const before = this.#answers.get(keyNameOf(target, payload) ?? "")
+    return before !== undefined && this.#nowMs - before.atMs < IDEMPOTENCY_TTL_MS ? before.output : undefined
   }
 
   #handle(delivery: Delivery, seq: number): DeliveryResult {
@@ -332,7 +337,12 @@ export class ReferenceExecutor {
     // the checkers read the dead letters of the replicas
     if (definition === undefined || member === undefined) return refusal("UnknownMethod", "")
     const stuck = this.#verdicts.gate.admit(type, key, name)
-    if (stuck !== undefined) return { actions: undefined, failure: { code: "Stuck", detail: stuck } }
+    if (stuck !== undefined && this.#storedOutputOf({ definition, member, key }, args) === undefined)
+      return {
+        actions: undefined,
+        failure: { code: "Stuck", detail: stuck },
+        outcome: encodeRefusedOutcome("Stuck", stuck),
+      }
     const denial = messageDenialReason(member, message)
     if (denial !== undefined) return refusal("Forbidden", denial)
     const position = {
@@ -422,6 +432,12 @@ const IDEMPOTENCY_TTL_MS = 24 * 3_600_000
  * results exceed their size limit, replicas postpone that client's commands.
  */
 const POSTPONED_BYTES = 3
+
+/** Names a call's idempotency key together with its actor. Undefined if the call has none. */
+function keyNameOf({ definition, key }: Target, payload: Uint8Array): string | undefined {
+  const sent = decode(payload) as CallPayload // encoded by our own client or actor
+  return "key" in sent ? JSON.stringify([definition.type, key, sent.key]) : undefined
+}
 
 function bytesOf(output: CallOutput): number {
   return "returned" in output
