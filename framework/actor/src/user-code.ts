@@ -1,3 +1,4 @@
+import { ownWork } from "@lockstep/core"
 import { type Ambient, determinismGuard, type Nondeterminism } from "./guard.ts"
 import {
   currentScope,
@@ -72,6 +73,7 @@ function failureOf(violation: Nondeterminism, result: unknown): UserCodeFailure 
 /** Leaves the user code that V8 has terminated, which runs no `finally` block. */
 export function abandonUserCode(): void {
   shared.site = undefined
+  ownWork.isRunning = false
   determinismGuard.abandon()
 }
 

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from "node:util"
 import {
   isStackOverflow,
+  outsideOwnWork,
   type ValueClass,
   ValueClasses,
   encode,
@@ -31,7 +32,8 @@ export function readValueClasses(
     member: undefined,
   }
   const describe = (): string => `a value of ${type}`
-  const guarded = <Result>(code: () => Result): Result => determinismGuard.isolated(describe, TIME_ZERO, code)
+  const guarded = <Result>(code: () => Result): Result =>
+    outsideOwnWork(() => determinismGuard.isolated(describe, TIME_ZERO, code))
   return new ValueClasses(given, <Result>(code: () => Result): Result => {
     // To the watchdog, each entry into user code is progress, which would hide a loop around it.
     if (runningUserCode() !== undefined) return guarded(code)

@@ -1,3 +1,4 @@
+import { asOwnWork } from "../own-work.ts"
 import { lookUpGetter } from "./dense-array.ts"
 import { Attribute, attributesOf, RESERVED_FIELD, ValueTag } from "./format.ts"
 import { DATE_PROTOTYPE } from "./prototypes.ts"
@@ -29,7 +30,7 @@ export function checkState(
   if (isOrdinaryActor(actor, marks.largeFields)) return undefined
   try {
     for (;;) {
-      const walk = walkSmallFields(actor, values, marks)
+      const walk = asOwnWork(() => walkSmallFields(actor, values, marks))
       if (walk !== undefined) return walk.isExact ? undefined : "copy"
     }
   } catch (cause) {

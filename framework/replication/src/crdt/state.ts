@@ -1,5 +1,5 @@
 import type { ActorDefinition, CrdtAdapter } from "@lockstep/actor"
-import { digest, encode, Unsupported } from "@lockstep/core"
+import { asOwnWork, digest, encode, Unsupported } from "@lockstep/core"
 import { encodeChanges } from "./change.ts"
 import { bindCrdtToDocumentNode, type Crdt, isCrdt, NODE_REF_SYMBOL } from "./crdt.ts"
 import { toByteString } from "./byte-string.ts"
@@ -152,7 +152,7 @@ function draftOfRow(
 ): DocumentDraft {
   if (row !== undefined && "changes" in row) return row as DocumentDraft // from a savepoint
   if (row instanceof Uint8Array)
-    return new DocumentDraft(CrdtDocument.decode(row).fields, writer, undefined, codec)
+    return new DocumentDraft(asOwnWork(() => CrdtDocument.decode(row)).fields, writer, undefined, codec)
   const document = row as CrdtDocument | undefined // decoded by the replica
   return new DocumentDraft(document?.fields, writer, document?.lineage, codec)
 }
@@ -162,7 +162,7 @@ function bindingOf(actor: object): DraftBinding {
 }
 
 function endCall(actor: object, kind: CallKind): void {
-  bindingOf(actor).draft.endCall(kind)
+  asOwnWork(() => bindingOf(actor).draft.endCall(kind))
 }
 
 function changesOf(actor: object): Uint8Array | Unsupported | undefined {
@@ -170,7 +170,7 @@ function changesOf(actor: object): Uint8Array | Unsupported | undefined {
   const draft = collectChanges(actor)
   if (draft instanceof Unsupported) return draft
   draft.endBatch()
-  return draft.changes.size === 0 ? undefined : encodeChanges(draft.changes)
+  return draft.changes.size === 0 ? undefined : asOwnWork(() => encodeChanges(draft.changes))
 }
 
 function savepoint(actor: object): (() => DocumentDraft) | Unsupported {
@@ -180,15 +180,15 @@ function savepoint(actor: object): (() => DocumentDraft) | Unsupported {
 
 function deleteActor(actor: object, outdated: ReadonlyArray<string>): DocumentDraft {
   const draft = bindingOf(actor).draft.handOver()
-  deleteFields(draft, outdated)
+  asOwnWork(() => deleteFields(draft, outdated))
   return draft
 }
 
 function collectChanges(actor: object): DocumentDraft | Unsupported {
   const { draft, settle } = bindingOf(actor)
-  draft.endCall("command")
+  endCall(actor, "command")
   try {
-    settle()
+    asOwnWork(settle)
     return draft.refusal ?? draft
   } catch (cause) {
     if (cause instanceof Unsupported) return cause
@@ -297,7 +297,10 @@ class TrackedField {
   }
 
   #get(): unknown {
-    if (this.#isAssigned || this.#read !== undefined) return this.#value
+    return this.#isAssigned || this.#read !== undefined ? this.#value : asOwnWork(() => this.#load())
+  }
+
+  #load(): unknown {
     const { codec } = this.#ref.draft
     const written = latestAssignmentOf(this.#ref.leaf.all)
     this.#read = written === undefined ? codec.snapshot(this.#value, this.#name) : String(written.value)

@@ -1,5 +1,6 @@
 import { totalmem } from "node:os"
 import { getHeapSpaceStatistics, getHeapStatistics } from "node:v8"
+import { isMainThread, resourceLimits, Worker } from "node:worker_threads"
 
 /**
  * Upper bound on the default memory budget for one partition's actors. A larger budget gains little even on
@@ -20,6 +21,8 @@ const ACTOR_MEMORY_SHARE = 1 / 8
 const LOW_MEMORY_SHARE = 1 / 4
 /** Beyond this share, the heap is crowded. The rest is for garbage, and for the watchdog's limit of one call. */
 const CROWDED_HEAP_SHARE = 1 / 2
+/** Beyond this share, V8 or the kernel may end the process at any moment. */
+const EXHAUSTED_SHARE = 7 / 8
 /** The heap and the buffers outside it may together take this many times the heap's limit, or the container's limit. */
 const TOTAL_MEMORY_FACTOR = 4
 /** While memory is low, an actor is assumed to take this much, together with its share of a checkpoint. */
@@ -30,8 +33,9 @@ const HEADROOM_ACTORS_MIN = 64
 const MEASURE_EVERY_MS = 10
 /** The highest rate at which a program is assumed to fill memory. */
 const GROWTH_BYTES_PER_MS_MAX = 8 * 1024 * 1024
-/** V8 reports one limit for both generations. The young one takes up to this much of it. */
-const YOUNG_GENERATION_BYTES_MAX = 192 * 1024 * 1024
+const MIB = 1024 * 1024
+/** A thread has its limits a few milliseconds after its start. */
+const THREAD_START_MS_MAX = 5000
 
 /** The memory limits of this process: its V8 heap and its container. */
 export interface MemoryLimits {
@@ -89,6 +93,11 @@ export function isHeapCrowded(): boolean {
   return measure().isCrowded
 }
 
+/** Garbage counts, so the answer is certain only after a collection. */
+export function isMemoryExhausted(): boolean {
+  return bytesUntil(EXHAUSTED_SHARE, processMemoryUse(), processMemoryLimits()) < 0
+}
+
 interface Measurement {
   readonly limits: MemoryLimits
   readonly untilMs: number
@@ -115,12 +124,45 @@ function processMemoryUse(): MemoryUse {
   return { heapBytes: usedBytes - youngBytes, totalBytes: usedBytes + externalBytes }
 }
 
+let youngBytesMax: number | undefined
+
 export function processMemoryLimits(): MemoryLimits {
   const { heap_size_limit: bytes } = getHeapStatistics()
-  const heapBytes = Math.max(bytes - YOUNG_GENERATION_BYTES_MAX, bytes / 3)
+  const heapBytes = bytes - (youngBytesMax ??= youngGenerationBytesMax(bytes))
   const [workers, containerBytes] = [Number(process.env["LOCKSTEP_WORKERS"]), process.constrainedMemory()]
   return {
     heapBytes,
     containerBytes: workers > 1 ? Math.min(containerBytes || Infinity, totalmem() / workers) : containerBytes,
+  }
+}
+
+/** V8 reports one limit for both generations. The young one has three semi-spaces, each a power of two in size. */
+function youngGenerationBytesMax(limitBytes: number): number {
+  // Where V8's choice is unknown, an estimate that is too high does less harm.
+  const semiSpaceMb =
+    flagOf("max-semi-space-size") ?? (chosenYoungMb() ?? Math.min(192, limitBytes / MIB / 4)) / 3
+  return 3 * 2 ** Math.ceil(Math.log2(semiSpaceMb)) * MIB
+}
+
+/** Returns the value of a numeric flag of V8. The last one counts, and 0 selects the default. */
+function flagOf(name: string): number | undefined {
+  const flags = [process.env["NODE_OPTIONS"], ...process.execArgv].join(" ").replaceAll("_", "-")
+  return Number([...flags.matchAll(new RegExp(`-${name}="?(\\d+)`, "g"))].at(-1)?.[1]) || undefined
+}
+
+/** V8's choice depends on its version, and on the memory of the machine or container. Only a worker thread reveals it. */
+function chosenYoungMb(): number | undefined {
+  if (flagOf("max-heap-size") !== undefined) return undefined // V8 then divides that size
+  if (!isMainThread) return resourceLimits.maxYoungGenerationSizeMb
+  try {
+    const thread = new Worker("", { eval: true, execArgv: [], env: {} }).on("error", () => undefined)
+    const [sleep, endMs] = [new Int32Array(new SharedArrayBuffer(4)), performance.now() + THREAD_START_MS_MAX]
+    const reported = (): number => thread.resourceLimits?.maxYoungGenerationSizeMb ?? 0
+    while (reported() <= 0 && performance.now() < endMs) Atomics.wait(sleep, 0, 0, 1)
+    const mb = reported()
+    void thread.terminate()
+    return mb > 0 ? mb : undefined
+  } catch {
+    return undefined // Node's permission model may forbid threads
   }
 }

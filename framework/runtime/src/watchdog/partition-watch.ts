@@ -87,7 +87,11 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   }
 
   get cpuMsMax(): number {
-    return this.quarantine.conditions.cpuMsMax * 2 ** ((this.#execution ?? this.#origin?.record)?.round ?? 0)
+    return this.quarantine.conditions.cpuMsMax * 2 ** this.round
+  }
+
+  get round(): number {
+    return (this.#execution ?? this.#origin?.record)?.round ?? 0
   }
 
   get hasLeftWork(): boolean {

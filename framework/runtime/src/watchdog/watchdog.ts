@@ -1,6 +1,6 @@
 import { isMainThread } from "node:worker_threads"
 import { runningUserCode, type UserCode, currentScope } from "@lockstep/actor"
-import { UsageMeter } from "./usage-meter.ts"
+import { type UsageLimits, UsageMeter } from "./usage-meter.ts"
 import { WatchdogThread } from "./watchdog-thread.ts"
 
 export const CPU_MS_MAX = 5000
@@ -27,10 +27,8 @@ export interface Overrun {
   readonly code: UserCode | undefined
 }
 
-/** One partition of one replica, as the watchdog sees it. */
-export interface Watched {
-  /** The limit for what the partition is running now. */
-  readonly cpuMsMax: number
+/** One partition of one replica, as the watchdog sees it. Its limits are those of the code that it is running now. */
+export interface Watched extends UsageLimits {
   readonly endsProcess: boolean
   /** Whether the running code is work that one of the partition's executions has left behind. */
   readonly hasLeftWork: boolean
@@ -122,12 +120,12 @@ class Watchdog {
       (code === undefined ? this.#hostOfUnnamedWork() : this.#hostOf(code.type))
     if (culprit === undefined) return
     if (this.#stall?.mark !== mark)
-      this.#stall = { mark, meter: new UsageMeter(), checks: 0, stackTries: 0, isReported: false }
+      this.#stall = { mark, meter: new UsageMeter(culprit), checks: 0, stackTries: 0, isReported: false }
     const stall = this.#stall
     if (stall.isReported) return
     if (++stall.checks === CHECKS_BEFORE_PROOF) this.#saveProofs()
-    const cause = stall.meter.exceedsMemory() ? "memory" : stall.meter.cpuMs > culprit.cpuMsMax && "time"
-    if (cause === false) return
+    const cause = stall.meter.check()
+    if (cause === undefined) return
     const stack = interruptedStack()
     if (stack === "" && cause === "time" && ++stall.stackTries < STACK_TRIES_MAX) return
     stall.isReported = true

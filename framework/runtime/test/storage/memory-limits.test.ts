@@ -1,3 +1,4 @@
+import { spawnSync } from "node:child_process"
 import { totalmem } from "node:os"
 import { describe, expect, it, onTestFinished, vi } from "vitest"
 import {
@@ -58,4 +59,26 @@ it("gives a worker its share of the machine's memory", () => {
   onTestFinished(() => void vi.unstubAllEnvs())
   vi.stubEnv("LOCKSTEP_WORKERS", "1024")
   expect(processMemoryLimits().containerBytes).toBe(totalmem() / 1024)
+})
+
+describe("the limit of the old generation", () => {
+  const PRINT = `import("${new URL("../../dist/storage/memory-limits.js", import.meta.url).href}")
+    .then(({ processMemoryLimits }) => console.log(processMemoryLimits().heapBytes / ${MiB}))`
+  const IN_THREAD = `new worker_threads.Worker(${JSON.stringify(PRINT)}, {
+    eval: true, resourceLimits: { maxOldGenerationSizeMb: 64, maxYoungGenerationSizeMb: 10 } })`
+
+  it.each<readonly [what: string, program: string, flags: ReadonlyArray<string>, options: string]>([
+    ["with the default young generation", PRINT, ["--max-old-space-size=64"], ""],
+    ["with a small one", PRINT, ["--max-old-space-size=64"], "--max-semi-space-size=1"],
+    [
+      "if the command line overrides NODE_OPTIONS",
+      PRINT,
+      ["--max_semi_space_size=5"],
+      "--max-semi-space-size=1 --max-old-space-size=64",
+    ],
+    ["in a worker thread", IN_THREAD, [], ""],
+  ])("is exact %s", (_, program, flags, NODE_OPTIONS) => {
+    const options = { encoding: "utf8", env: { NODE_OPTIONS } } as const
+    expect(spawnSync(process.execPath, [...flags, "--eval", program], options).stdout).toBe("64\n")
+  })
 })

@@ -10,7 +10,7 @@ import {
   type WorkflowRules,
   workflowRulesOf,
 } from "@lockstep/actor"
-import { SEMANTICS_VERSION } from "@lockstep/core"
+import { ownWork, SEMANTICS_VERSION } from "@lockstep/core"
 import {
   type BeginEvent,
   eventsOf,
@@ -157,6 +157,7 @@ function follow(
     if (event._tag === "End" || event._tag === "Cancel") {
       if (decision !== undefined) return mismatchOf(undefined, decision)
       const { atMs } = event
+      ownWork.repeats++
       outputs = event._tag === "End" ? execution.end(event.step, event.outcome, atMs) : execution.cancel(atMs)
       decisions = decisionsOf(outputs)
       continue
@@ -171,6 +172,7 @@ function follow(
     begun = decision.step
     if (event.dueMs !== undefined) deadlines.set(decision.step.number, event.dueMs)
   }
+  ownWork.repeats++ // the next input is a step of its own
   const extra = decisions.pop()
   return extra && mismatchOf(undefined, extra)
 }
