@@ -78,6 +78,26 @@ describe.each(FOUR_MODES)("a %s group with two partitions and a rate limit", (_n
   }, 120_000)
   afterAll(() => stack.disposeAsync(), 120_000)
 
+  it("never tells the repetition of an executed command that it took no effect", async ({ skip }) => {
+    skip(mode.traits.executes === "any", "the modes that merge refuse all idempotency keys")
+    const shop = await open("shop")
+    const add = (idempotencyKey: string) =>
+      shop
+        .actor(Counter, "repeated", { idempotencyKey })
+        .add()
+        .catch((error) => error)
+    expect(await add("paid")).toBe(1)
+    await setLimits({ caller: "shop", perSecond: 1, burst: 1 })
+    const [, , repeated, fresh] = await Promise.all(["a", "b", "paid", "c"].map(add))
+    expect([repeated, fresh]).toMatchObject([1, { _tag: "Overloaded", tookEffect: "no" }])
+    // The client now refuses most calls itself.
+    const held = await Promise.all(Array.from({ length: 20 }, () => add("paid")))
+    expect(new Set(held.filter((one) => one !== 1).map(({ tookEffect }) => tookEffect))).toEqual(
+      new Set(["unknown"]),
+    )
+    await setLimits()
+  })
+
   it("limits all clients of a flooding caller together, and serves another caller", async () => {
     await setLimits(LIMIT)
     const [shop, other] = await Promise.all([
