@@ -101,6 +101,9 @@ describe.concurrent.each(Object.entries(LONE_MODES))("with %s", (name, mode) => 
           const report = kind === "effect" ? "effect-failed" : "actor-threw"
           await expect.poll(() => JSON.stringify(events(report)), SOON).toContain("a late bug")
         } else if (kind !== "migration") expect(await rig.actor(mistake, kind).read()).toBe(1)
+        // Another method needs the same migration, and must not end the replica again.
+        else if (mode.traits.executes !== "all")
+          expect(await errorOf(rig.actor(mistake, kind).read())).toMatchObject(TABLE.migration[mistake])
         expect(await rig.actor(mistake, `beside the ${kind}`).add()).toBe(1)
         const causes = [CAUSES[mistake] ?? []].flat()
         expect(events("stuck").map(({ cause }) => cause)).toEqual(causes)

@@ -5,6 +5,7 @@ import { type ActorSurroundings, LoadedActor } from "./loaded-actor.ts"
 import type { Action } from "./messaging.ts"
 import type { OutcomeBuffer } from "./outcome-buffer.ts"
 import type { CallGate } from "./quarantine.ts"
+import { needsMigration } from "./row.ts"
 import { Savepoints } from "./savepoints.ts"
 import { CALLS_PER_HEAP_CHECK } from "./working-set.ts"
 
@@ -136,9 +137,13 @@ export class Job {
 
   #load(target: ActorToExecute, member: string): JobActor {
     const { gate, definitions } = this.parts.options
-    const detail = gate?.admit(target.type, target.key, member)
+    const { type, key, row } = target
+    const definition = definitions.get(type)
+    // A stuck migration has a quarantine of its own, because a call of any method would run it.
+    const detail =
+      gate?.admit(type, key, member) ??
+      (definition && needsMigration(definition, row) ? gate?.admit(type, key, "migrations") : undefined)
     if (detail !== undefined) return { _tag: "Quarantined", gate: { admit: () => detail } }
-    const definition = definitions.get(target.type)
     if (definition === undefined) return { _tag: "UnknownClass" }
     return new LoadedActor(this.parts, this.execution, target, definition)
   }
