@@ -133,12 +133,18 @@ const STUCK_CALLS: Ceilings = {
   "an operator may have to step in": 100,
 }
 
+const STUCK_CALLS_BY_MODE: Readonly<Record<string, Ceilings>> = {
+  "new-builds": { "error: the build changes": 10, "few calls complete during the faults": 15 },
+  splits: { "a message that the log skips is a dead letter": 80 },
+}
+
 /** Returns the excuses that have applied in too many of a job's worlds. One without a ceiling must not apply. */
 export function excessiveExcuses({ totals }: Done, { limits, count }: Job): ReadonlyArray<string> {
   const ceilings: Ceilings = {
     ...BY_MODE[limits.mode ?? "state-machine"],
     ...(limits.unmounted === true && UNMOUNTED),
     ...(limits.stuckCalls === true && STUCK_CALLS),
+    ...(limits.stuckCalls === true && STUCK_CALLS_BY_MODE[limits.mode ?? ""]),
     ...(limits.rateLimited === true && RATE_LIMITED),
     ...(limits.workload === "odd-data" && ODD_DATA),
   }

@@ -32,7 +32,7 @@ Runs the protocols in simulated worlds, one per seed, and reports the rules that
   --purpose PURPOSE    only worlds of this kind: survive, exceed or broken-log
   --workload NAME      only worlds with this workload, such as counter
   --rate-limited       an operator limits a caller's rate (state machine only)
-  --stuck-calls        calls never end, and voters time out wrongly (state machine only)
+  --stuck-calls        calls never end, and voters time out wrongly (state-machine, new-builds, splits)
   --unmounted          replicas start on empty folders, and get their disks back (the first four modes)
   --history FILE       write the calls as JSON lines (docs/reference/history-format.md)
   --traces FILE        write each world's trace hash; a pure refactoring changes none of them

@@ -13,3 +13,18 @@ it("breaks no rule in simulated state machines whose calls never end, and whose 
   expect(done.totals.faults["stuck: a liar states it too"]).toBeGreaterThan(100)
   expect(done.totals.faults["stuck: a liar claims to have finished"]).toBeGreaterThan(30)
 }, 900_000)
+
+it.each([
+  ["new-builds", 100, "stuck: a voter abstains"],
+  ["splits", 20, "stuck: a voter requests a quarantine"],
+])(
+  "breaks no rule when such calls meet the worlds of %s",
+  (mode, count, event) => {
+    const slice = { from: 0, count, limits: { mode, stuckCalls: true } }
+    const done = runJob(slice)
+    expect(replays(done, slice)).toEqual([])
+    expect(excessiveExcuses(done, slice)).toEqual([])
+    expect(done.totals.faults[event]).toBeGreaterThan(5)
+  },
+  900_000,
+)

@@ -9,10 +9,11 @@ import type { SplitRun } from "./run.ts"
 import type { SplitAudit } from "./settlement.ts"
 import { accountsOf } from "./workload.ts"
 
-/** Runs the checkers that all modes share on a finished world of splits. `isBuried` tells the excused dead letters. */
+/** Runs the checkers that all modes share on a finished world of splits. `isBuried` tells the dead letters with the `excuse`. */
 export function checkSplitRun(
   { deployment, audit }: SplitRun,
-  isBuried: (letter: DeadLetter) => boolean = () => false,
+  isBuried: (letter: DeadLetter) => boolean,
+  excuse: string,
 ): CheckReport {
   const { groups, live, records } = deployment
   const findings = new Findings()
@@ -25,7 +26,7 @@ export function checkSplitRun(
   )
   if (audit !== undefined) {
     const buried = letters.filter(isBuried)
-    findings.excuse("a message that three primaries have not finished is a dead letter", buried.length)
+    findings.excuse(excuse, buried.length)
     const ledgers = withoutMessages(audit.ledgers, buried)
     const failed = letters.filter((letter) => !isBuried(letter) || isDoomed(letter))
     const holds = audit.holds.filter((key) => !buried.some(({ delivery }) => delivery.message.key === key))

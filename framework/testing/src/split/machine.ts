@@ -1,3 +1,4 @@
+import type { QuarantinedMethod } from "@lockstep/actor"
 import type { Partitioning } from "@lockstep/core"
 import { stopGracefully } from "../cluster/graceful-stop.ts"
 import type { Fault } from "../scenario/faults.ts"
@@ -31,6 +32,7 @@ export class SimulatedMachine implements HostProcess {
   readonly #options: MachineOptions
   /** The number of reasons for which the process is stopped or paused. */
   #outages = 0
+  readonly #quarantines = new Map<number, ReadonlyArray<QuarantinedMethod>>()
 
   constructor(options: MachineOptions) {
     this.#options = options
@@ -102,6 +104,19 @@ export class SimulatedMachine implements HostProcess {
     onStopped()
   }
 
+  /** Ends the process as its watchdog does, which first stores the proofs of all partitions. */
+  endStuckProcess(downMs: number): void {
+    for (const { replica } of this.hosts) replica.stop()
+    this.#stopFor(downMs)
+  }
+
+  /** Passes one partition's quarantine to the others. */
+  shareQuarantine(partition: number, methods: ReadonlyArray<QuarantinedMethod>): void {
+    this.#quarantines.set(partition, methods)
+    const all = [...this.#quarantines.values()].flat()
+    for (const { replica } of this.hosts) replica.request({ _tag: "SharedQuarantine", methods: all })
+  }
+
   #rollBackAfter(durationMs: number): void {
     for (const { disk } of this.hosts) disk.backUp()
     this.#options.world.schedule.after(durationMs, "a disk is rolled back", () => {
@@ -114,6 +129,7 @@ export class SimulatedMachine implements HostProcess {
   #stopFor(durationMs: number): void {
     for (const host of this.hosts) host.stop()
     this.requested = undefined
+    this.#quarantines.clear()
     this.#suspendFor(durationMs)
   }
 

@@ -32,11 +32,11 @@ export const LIMITED_CALLER = "flood"
 export interface SplittingMode<Of extends Scenario = Scenario> {
   replication(scenario: Of): ReplicationMode
   workloadOf(group: PartitionAddress["group"]): Workload
-  /** The run must inject no faults. `buildOf` returns the number of the build that a machine runs. */
+  /** The run must inject no faults. */
   createRun(
     world: World<Of> & PartitionWorld,
     random: Random,
-    buildOf: (machine: number) => number,
+    machines: ReadonlyArray<SimulatedMachine>,
   ): SplitPartitionRun
   /** The entry that the operator's action `Checkpoint` appends, if any. */
   readonly checkpointRequest?: Uint8Array
@@ -95,8 +95,7 @@ export class SimulatedPartition {
     }
     const run = {
       replication: (own: Scenario) => mode.replication(own),
-      createRun: (world: World, random: Random) =>
-        mode.createRun(world as PartitionWorld, random, (index) => machines[index]?.build ?? 0), // it has `scenario`
+      createRun: (world: World, random: Random) => mode.createRun(world as PartitionWorld, random, machines), // it has `scenario`
     }
     this.world = new Simulation(scenario, mode.workloadOf(address.group), run, root.schedule, {
       idPrefixOf: (client) => `${client === "c0" ? LIMITED_CALLER : "other"}--${CLIENT_CAPABILITY_MARKS}`,

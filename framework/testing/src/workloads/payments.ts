@@ -49,6 +49,7 @@ export function tokenOf(letter: DeadLetter): string {
 export function amountOf(letter: DeadLetter): number {
   const { member } = letter.delivery.message
   if (member === "credit" || member === "mature") return Number(argumentsOf(letter)[1])
+  if (member === "adjust") return Number(argumentsOf(letter)[0]) // of a run, only a compensation becomes a dead letter
   return ["take", "release", "refund"].includes(member) ? HOLD_AMOUNT : 0
 }
 

@@ -109,7 +109,7 @@ function checkRecovery(run: StateMachineRun, findings: Findings): void {
  * Counts the verdicts too. A replica may finish an execution before it reads the verdict, so it may differ until it
  * has read that entry and discards its state. It must not take a checkpoint of that state there.
  */
-function findDisagreements(run: StateMachineRun): ReadonlyArray<string> {
+export function findDisagreements(run: StateMachineRun): ReadonlyArray<string> {
   const [{ world, agreement }, verdicts] = [run, verdictsOf(run)]
   for (const { at } of verdicts)
     world.count(

@@ -85,9 +85,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
       ]),
     )
     this.#rateLimits = scenario.rateLimitChanges && new SimulatedRateLimits(world)
-    this.#stuck =
-      scenario.stuck &&
-      new SimulatedStuckCalls(world, scenario.stuck, (index) => this.#liars.get(index)?.isActive() === true)
+    this.#stuck = scenario.stuck && new SimulatedStuckCalls(world, scenario.stuck, this)
     this.#fastForward = scenario.spanMs === undefined ? undefined : new FastForward(this, scenario.spanMs)
     this.availability = new AvailabilityChecker(
       world,
@@ -255,6 +253,15 @@ export class StateMachineRun implements ModeSpecificRunHooks {
   /** Whether the scenario makes this replica Byzantine. */
   isLiar(index: number): boolean {
     return this.#liars.has(index)
+  }
+
+  isLying(index: number): boolean {
+    return this.#liars.get(index)?.isActive() === true
+  }
+
+  restartProcess(index: number, downMs: number): void {
+    const replica = this.world.replicas[index]
+    this.world.schedule.after(downMs, `a supervisor starts ${replica?.replica}`, () => replica?.start())
   }
 
   /** A replica ignores requests for a result that it has evicted, so the call waits until its deadline. */

@@ -40,6 +40,8 @@ export interface StuckIncident {
    */
   readonly kind: "endless" | "slow" | "slow-on-some" | "slower-machines" | "slow-in-build"
   readonly atMs: number
+  /** If set, the incident waits for a call of this method. */
+  readonly member?: string
 }
 
 /** A log entry that replaces the rate limits. */

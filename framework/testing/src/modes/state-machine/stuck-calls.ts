@@ -71,6 +71,13 @@ interface Cost {
   readonly build?: number
 }
 
+/** The processes that run a partition's replicas. */
+export interface WatchedProcesses {
+  isLying(replica: number): boolean
+  /** Ends a process whose replica has crashed, and starts it again after `downMs`. */
+  restartProcess(replica: number, downMs: number): void
+}
+
 /** Unwinds a protocol's step, as the end of its process would. */
 class ProcessEnded extends Error {}
 
@@ -82,13 +89,13 @@ export class SimulatedStuckCalls {
   readonly #world: World<StateMachineScenario>
   readonly #plan: StuckPlan
   readonly #random: Random
-  readonly #isLiar: (replica: number) => boolean
+  readonly #processes: WatchedProcesses
   /** Other executions take no time. */
   readonly #costs = new Map<string, Cost>()
   /** The replicas whose limit the operator has raised, with the multiple. */
   readonly #limits = new Map<number, number>()
   /** The incidents that strike the next new execution. */
-  readonly #armed: Array<StuckIncident["kind"]> = []
+  readonly #armed: Array<StuckIncident> = []
   /** The execution that is furthest in the log, of all that any replica has begun. */
   #latest: Execution = { seq: 0, index: 0 }
   /** The furthest entry that each build has begun. */
@@ -100,11 +107,11 @@ export class SimulatedStuckCalls {
   readonly #acknowledged = new Map<number, number>()
   #starts = 0
 
-  constructor(world: World<StateMachineScenario>, plan: StuckPlan, isLiar: (replica: number) => boolean) {
+  constructor(world: World<StateMachineScenario>, plan: StuckPlan, processes: WatchedProcesses) {
     this.#world = world
     this.#plan = plan
     this.#random = new Random(`watchdog ${world.scenario.seed}`)
-    this.#isLiar = isLiar
+    this.#processes = processes
   }
 
   /** Returns the options of a new instance of a replica's protocol. */
@@ -154,10 +161,10 @@ export class SimulatedStuckCalls {
 
   schedule(): void {
     const { schedule } = this.#world
-    for (const { kind, atMs } of this.#plan.incidents)
-      schedule.after(atMs, `a call is ${kind}`, () => {
-        if (kind === "slower-machines") this.#slowDownMachines()
-        else this.#armed.push(kind)
+    for (const incident of this.#plan.incidents)
+      schedule.after(incident.atMs, `a call is ${incident.kind}`, () => {
+        if (incident.kind === "slower-machines") this.#slowDownMachines()
+        else this.#armed.push(incident)
       })
     if (this.#plan.incidents.length > 0) this.#poll()
   }
@@ -173,12 +180,12 @@ export class SimulatedStuckCalls {
     const { seq, index, type, key, member, round, provenFrom } = running
     if ((seq - this.#latest.seq || index - this.#latest.index) > 0) {
       this.#latest = { seq, index }
-      const kind = this.#armed[0] === "slow-in-build" ? undefined : this.#armed.shift()
-      if (kind !== undefined) this.#strike(kind)
+      const incident = this.#take((one) => one.kind !== "slow-in-build" && (one.member ?? member) === member)
+      if (incident !== undefined) this.#strike(incident.kind)
     }
     if (seq > (this.#latestOfBuild.get(build) ?? 0)) {
       this.#latestOfBuild.set(build, seq)
-      if (this.#armed[0] === "slow-in-build") this.#strikeBuild(running, build)
+      this.#strikeBuild(running, build)
     }
     const known = this.#costs.get(formatExecution(running))
     const cost = (known?.build ?? build) === build ? (known?.byReplica[replica] ?? 0) : 0
@@ -194,11 +201,15 @@ export class SimulatedStuckCalls {
     throw new ProcessEnded()
   }
 
+  #take(fits: (incident: StuckIncident) => boolean): StuckIncident | undefined {
+    const index = this.#armed.findIndex(fits)
+    return index < 0 ? undefined : this.#armed.splice(index, 1)[0]
+  }
+
   /** Waits for the first calls of a new build, which often belong to its takeover. */
   #strikeBuild(execution: Execution, build: number): void {
     const name = formatExecution(execution)
-    if (build === 0 || this.#costs.has(name)) return
-    this.#armed.shift()
+    if (build === 0 || this.#costs.has(name) || !this.#take(({ kind }) => kind === "slow-in-build")) return
     this.#world.count("stuck: slow-in-build")
     this.#costs.set(name, { build, byReplica: this.#world.replicas.map(() => COST_MAX) })
   }
@@ -209,7 +220,8 @@ export class SimulatedStuckCalls {
     const random = this.#random
     const costOn = (replica: number): number => {
       if (kind === "endless") return Number.POSITIVE_INFINITY
-      const isFast = this.#isLiar(replica) || (replica >= genesis.voters.length && random.chance(0.7))
+      const isFast =
+        this.#processes.isLying(replica) || (replica >= genesis.voters.length && random.chance(0.7))
       return isFast || (kind === "slow-on-some" && random.chance(0.5))
         ? 0
         : random.pick([1.02, 1.02, 3, COST_MAX])
@@ -233,10 +245,8 @@ export class SimulatedStuckCalls {
   }
 
   #restart(index: number): void {
-    const replica = this.#world.replicas[index]
-    replica?.crash()
-    const delayMs = 50 + this.#random.exponential(400)
-    this.#world.schedule.after(delayMs, `a supervisor starts ${replica?.replica}`, () => replica?.start())
+    this.#world.replicas[index]?.crash()
+    this.#processes.restartProcess(index, 50 + this.#random.exponential(400))
   }
 
   /** Moves a replica that has just made a statement to a faster machine, without the watchdog's records. */
@@ -259,6 +269,7 @@ export class SimulatedStuckCalls {
       this.#world.count("stuck: a voter abstains")
     if (output._tag !== "Append") return true
     const entry = STATE_MACHINE_ENTRIES.decode(output.bytes)
+    if (entry._tag === "QuarantineRequest") this.#world.count("stuck: a voter requests a quarantine")
     if (entry._tag === "Stuck" && entry.isProven && !this.#diskOf(index).wasRolledBack)
       invariant(
         entry.execution.seq > (this.#released.get(index) ?? 0),
@@ -272,10 +283,10 @@ export class SimulatedStuckCalls {
         this.#move(index, entry.execution),
       )
     if (lie === "none") return true
-    if (this.#isLiar(index)) return entry._tag !== "Finished" || entry.execution.seq === 0
+    if (this.#processes.isLying(index)) return entry._tag !== "Finished" || entry.execution.seq === 0
     if (entry._tag !== "Stuck") return true
     for (const [liar, { replica }] of this.#world.replicas.entries()) {
-      if (!this.#isLiar(liar)) continue
+      if (!this.#processes.isLying(liar)) continue
       const forge = (): Buffer =>
         lie === "finished"
           ? STATE_MACHINE_ENTRIES.encode("Finished", { ...entry, replica })
@@ -328,12 +339,12 @@ export class SimulatedStuckCalls {
   }
 
   /** Judges by what has happened to the voters that the verdict lacks, and not by the proofs that they claim. */
-  #canVotersSkip({ seq, missing, unproven }: StuckStatus): boolean {
+  #canVotersSkip({ seq, missing, unproven, finished }: StuckStatus): boolean {
     return this.#world.replicas.every(({ replica, isRetired, halts }, index) => {
       if (!missing.includes(replica) && !unproven.includes(replica)) return true
-      const isFaulty = isRetired || halts.length > 0 || this.#isLiar(index)
+      const isFaulty = isRetired || halts.length > 0 || this.#processes.isLying(index)
       const hasProof = (this.#acknowledged.get(index) ?? seq) < seq && (this.#released.get(index) ?? 0) < seq
-      return !isFaulty && hasProof
+      return !isFaulty && hasProof && !finished.includes(replica)
     })
   }
 

@@ -69,7 +69,11 @@ function checkRun(run: SplitRun): CheckReport {
   const sumOf = (count: "failovers" | "handovers"): number =>
     runs.reduce((sum, { modeRun }) => sum + (modeRun.succession?.[count] ?? 0), 0)
   // Crashes of several primaries can bury a message (decision 30).
-  const report = checkSplitRun(run, (letter) => isCausedByCrashes(letter) && sumOf("failovers") >= 3)
+  const report = checkSplitRun(
+    run,
+    (letter) => isCausedByCrashes(letter) && sumOf("failovers") >= 3,
+    "a message that three primaries have not finished is a dead letter",
+  )
   return {
     ...report,
     failures: [...findings.failures, ...report.failures],
