@@ -27,12 +27,17 @@ it("deploys and rolls back a release whose command loops, in a signed group and 
     outcomes.push(outcomeOf("odd0"))
     await expect.poll(() => endsOf(bank.restarts[0] ?? ""), { timeout: 60_000 }).toBe(1)
   }
-  const deployment = await bank.upgrade(BAD).ended
+  const upgrade = bank.upgrade(BAD)
+  // The second call comes while the temporary voter leaves.
+  upgrade.child.stdout.on("data", (text: string) => {
+    if (text.includes(`restart ${bank.restarts[2]}`)) outcomes.push(outcomeOf("odd1"))
+  })
+  const deployment = await upgrade.ended
   expect(deployment).toMatchObject({
     code: 0,
     stderr: expect.not.stringContaining("without the temporary voter"),
   })
-  expect(await Promise.all(outcomes)).toEqual(["Stuck"])
+  expect(await Promise.all(outcomes)).toEqual(["Stuck", "Stuck"])
 
   for (const key of keys) expect(await outcomeOf(key)).toBe("Stuck")
   expect(Math.max(...bank.restarts.map(endsOf))).toBeLessThanOrEqual(3)

@@ -57,3 +57,14 @@ it("reads the watchdog's file of 0.2.0, and writes one that 0.2.0 reads", () => 
   new StuckFile(dataDir, PLACE).change({ provenFrom: 4 })
   expect(JSON.parse(readFileSync(file, "utf8"))).toMatchObject({ format: 1, records, quarantine: [] })
 })
+
+it("keeps an abstention, as a record that binds 0.2.0 too", () => {
+  const { dataDir } = disk()
+  const stored = () => JSON.parse(readFileSync(join(dataDir, "main-0-r0.stuck.json"), "utf8")).records
+  new StuckFile(dataDir, PLACE).change({ abstention: { seq: 7, index: 1 } })
+  new StuckFile(dataDir, PLACE).change({ records: [] })
+  expect(new StuckFile(dataDir, PLACE).facts).toMatchObject({ records: [], abstention: { seq: 7, index: 1 } })
+  expect(stored()).toMatchObject([{ seq: 7, index: 1, round: 0, type: "", key: "", member: "", stack: "" }])
+  new StuckFile(dataDir, PLACE).change({ abstention: undefined })
+  expect(stored()).toEqual([])
+})
