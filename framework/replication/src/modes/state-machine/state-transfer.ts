@@ -67,6 +67,8 @@ export class StateTransfer {
   #peer = 0
   #source: Download | undefined
   #stalledTicks = 0
+  /** The number of downloads abandoned since the last tick. */
+  #failuresInTick = 0
   /** Whether a peer has replied that it does not have the checkpoint. */
   #isMissed = false
   /** The specific checkpoint to fetch, if this replica's build is taking over from another build. */
@@ -153,6 +155,7 @@ export class StateTransfer {
   /** Advances the timers, and returns the requests to send now. */
   tick(): ReadonlyArray<TransferRequestOutput> {
     const source = this.#source
+    this.#failuresInTick = 0
     if (source !== undefined && ++source.idleTicks <= IDLE_TICKS)
       return [...source.holders].flatMap(([peer, holder]) =>
         holder.tick() ? this.#requestPieces(source, peer) : [],
@@ -265,6 +268,8 @@ export class StateTransfer {
    */
   #giveUp(): ReadonlyArray<TransferRequestOutput> {
     this.#source = undefined
+    // If every peer sends bad data, the next round waits for a tick.
+    if (++this.#failuresInTick > this.#certificates.holders.length) return []
     this.#peer++
     return this.#requestManifest()
   }

@@ -184,6 +184,17 @@ describe("a replica that fetches a checkpoint", () => {
     expect(pieces).toBe(Math.ceil(9_000_000 / (256 * 1024)))
   })
 
+  it("waits for a tick once every peer has sent wrong data", () => {
+    const peers = new Map([r0, r1].map((peer) => [peer, library]))
+    const fetching: Fetching = new Fetching(peers, (_, answer) => {
+      if (fetching.asked.length > 100) return []
+      return [answer._tag === "Piece" ? { ...answer, bytes: Buffer.from([0xff]) } : answer]
+    })
+    fetching.transfer.read(attested(library, 7, [r0, r1]))
+    expect(fetching.run(1)).toBeUndefined()
+    expect(fetching.asked.length).toBeLessThan(10)
+  })
+
   it("tries another peer if one is missing the checkpoint, is silent, or sends wrong data", () => {
     const forged = new MemoryCheckpoints().add(7, rowsOf(500, "forged"))
     const damaging = (from: ReplicaId, answer: TransferReply): ReadonlyArray<TransferReply> =>
