@@ -5,6 +5,7 @@ import {
   defineActors,
   Executor,
   Quarantine,
+  unexecutedOutcome,
   withIdempotencyKey,
 } from "@lockstep/actor"
 import {
@@ -245,6 +246,11 @@ describe.each([
     expect(ran).not.toContain("method")
     const told = { ...again.outcome, tookEffect: errorOf(again.outcome)?.tookEffect }
     expect([told, again.row]).toMatchObject([UNANSWERED[reason] ?? PAID, row])
+  })
+
+  it("is not told that it took no effect if a split interrupts its batch", () => {
+    const [outcome] = decodeOutcomes(unexecutedOutcome("Interrupted", ""), 1)
+    expect(errorOf(outcome)).toMatchObject({ code: "Interrupted", tookEffect: "unknown" })
   })
 
   it("runs no user code in a quarantine", () => {

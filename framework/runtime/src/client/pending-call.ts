@@ -124,8 +124,11 @@ export class PendingCall implements SubmittedCall {
     switch (outcome._tag) {
       case "Returned":
         return this.#return(outcome.value)
-      case "Threw":
-        return this.reject(actorErrorOf(this.callee, outcome))
+      case "Threw": {
+        const error = actorErrorOf(this.callee, outcome)
+        // A split interrupts a whole batch, whether or not its keys have been looked up.
+        return this.reject(outcome.code === "Interrupted" ? this.withUnreadKey(error) : error)
+      }
       case "Refused": {
         const error = refusalErrorOf(this.callee, outcome)
         return this.reject(PRECEDES_KEY.has(outcome.reason) ? this.withUnreadKey(error) : error)
