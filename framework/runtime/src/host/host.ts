@@ -58,7 +58,7 @@ import { exportBackupMetrics } from "../telemetry/metrics/backup-metrics.ts"
 import { checkWatchdogSettings } from "../watchdog/partition-watch.ts"
 import { KnownGroup } from "./known-group.ts"
 import { OldCallers } from "./old-callers.ts"
-import { SharedQuarantine } from "./shared-quarantine.ts"
+import { QuarantineExchange } from "./quarantine-exchange.ts"
 import { SlownessMonitor } from "./slowness-monitor.ts"
 import { SplitFollower } from "./split-follower.ts"
 
@@ -199,8 +199,8 @@ async function completeSetup(
   const file =
     dataDir === undefined ? undefined : new QuarantineFile(dataDir, { group: group.group, replica })
   const quarantine = new LocalQuarantine(file, loaded.build.digest, watchdog)
-  const sharedQuarantine = new SharedQuarantine()
-  return { ...loaded, quarantine, sharedQuarantine, history: await ClassShapeHistory.check(loaded) }
+  const quarantineExchange = new QuarantineExchange()
+  return { ...loaded, quarantine, quarantineExchange, history: await ClassShapeHistory.check(loaded) }
 }
 
 /** Answers callers' requests for the contract and the description of the group's classes. */

@@ -74,7 +74,7 @@ export class ReplicaHost {
   readonly #erasures: ErasureSaver | undefined
   readonly #mode: ReplicationMode
   /** The parts that the group's partitions have in common. */
-  readonly #shared: Pick<ReplicaSetup, "oldCallers" | "sharedQuarantine">
+  readonly #shared: Pick<ReplicaSetup, "oldCallers" | "quarantineExchange">
   #protocol: ReplicaProtocol
   readonly #parts: ReplicaComponents
   readonly #log: ReplicaLogClient | undefined
@@ -144,7 +144,7 @@ export class ReplicaHost {
     const { applied: seq, actors } = protocol.status
     if (isRestored && seq > 0) onEvent({ event: "restored", partition, seq, actors })
     this.#reportLoss()
-    this.#shared = { oldCallers: started.oldCallers, sharedQuarantine: started.sharedQuarantine }
+    this.#shared = { oldCallers: started.oldCallers, quarantineExchange: started.quarantineExchange }
     if (mode.restore?.inherit !== undefined) this.divider = this.#createDivider(started)
     const identity = logIdentityOf(group, partition)
     if (mode.uses.includes("log"))
@@ -206,7 +206,7 @@ export class ReplicaHost {
     return [
       () => this.#log?.stopReading(),
       () => clearInterval(timer),
-      () => this.#shared.sharedQuarantine.leave(this.#onSharedQuarantine),
+      () => this.#shared.quarantineExchange.leave(this.#onSharedQuarantine),
       () => this.divider?.close(),
       () => this.#erasures?.close(),
       () => this.#parts.checkpoints?.stopTransfers(),
@@ -497,7 +497,7 @@ export class ReplicaHost {
       case "Abstain":
         return this.#parts.watch.abstain(output.execution)
       case "ShareQuarantine":
-        return this.#shared.sharedQuarantine.share(this.#onSharedQuarantine, output.methods)
+        return this.#shared.quarantineExchange.share(this.#onSharedQuarantine, output.methods)
     }
   }
 

@@ -62,7 +62,7 @@ import { StuckFile } from "../storage/stuck-file.ts"
 import { TrailFile } from "../storage/trail-file.ts"
 import type { OldCallers } from "./old-callers.ts"
 import type { Nursery } from "./partition-divider.ts"
-import type { SharedQuarantine } from "./shared-quarantine.ts"
+import type { QuarantineExchange } from "./quarantine-exchange.ts"
 
 /** A copy of discarded records includes the checkpoint that they follow, unless that would stall a failover. */
 const SHARED_CHECKPOINT_BYTES_MAX = 64 * 1024 * 1024
@@ -96,7 +96,7 @@ export interface ReplicaSetup {
   readonly activity: ActivityRecorder
   /** Starts the children of a partition that divides. */
   readonly nursery: Nursery
-  readonly sharedQuarantine: SharedQuarantine
+  readonly quarantineExchange: QuarantineExchange
   readonly oldCallers: OldCallers
   readonly quarantine: LocalQuarantine
   /** Timing metrics. Undefined if metrics are disabled. */

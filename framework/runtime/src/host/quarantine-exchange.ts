@@ -3,7 +3,7 @@ import type { QuarantinedMethod } from "@lockstep/actor"
 type Methods = ReadonlyArray<QuarantinedMethod>
 
 /** Passes the quarantines of a state machine between the partitions that one replica hosts. */
-export class SharedQuarantine {
+export class QuarantineExchange {
   /** The methods that each listener's partition has shared. */
   readonly #partitions = new Map<(all: Methods) => void, Methods>()
 
