@@ -36,7 +36,7 @@ import type { StateMachineReplicaOptions } from "./options.ts"
 import { type SchemaEntryResult, SchemaTracker } from "./schema-tracker.ts"
 import { Voter } from "./voter.ts"
 import { ExecutionGate } from "./execution-gate.ts"
-import { NO_VERDICTS, VerdictTally } from "./verdict-tally.ts"
+import { type Verdicts, VerdictTally } from "./verdict-tally.ts"
 import { type VerdictEntry } from "./verdict-entries.ts"
 import { type ReadAheadStart } from "./read-ahead.ts"
 import { type Execution } from "../../protocol/stuck.ts"
@@ -169,8 +169,8 @@ export class PartitionState {
 
   get #stuck(): CheckpointHeader["stuck"] {
     const [verdicts, gate] = [this.verdicts.state, this.gate.state]
-    const isEmpty = verdicts === NO_VERDICTS && gate.anticipated.length + gate.quarantine.length === 0
-    return isEmpty ? undefined : { verdicts, gate }
+    const lists = [verdicts.statements, verdicts.skipped, gate.anticipated, gate.quarantine]
+    return lists.every(({ length }) => length === 0) ? undefined : { verdicts, gate }
   }
 
   /** The state from which to look for the verdicts on later entries. */
@@ -248,6 +248,13 @@ export class PartitionState {
       envelope === undefined ? REJECTED : this.#apply(envelope, entry.source, wasAnswered, outputs)
     this.gate.endEntry()
     return { envelope, result, messages: this.messaging?.takeExecuted() ?? 0, prunedRows: this.#prunedRows }
+  }
+
+  /** Returns a skipped execution that a reader ahead has found, and whose changes this state holds. */
+  findUnreflected({ skipped }: Verdicts): Execution | undefined {
+    return skipped.find(
+      (one) => one.seq <= this.#cursor.seq && !this.verdicts.isSkipped(one) && !this.gate.anticipates(one),
+    )
   }
 
   /** Whether an `EarlyCheckpoint` entry from this writer counts. */

@@ -398,8 +398,11 @@ export class StateMachineReplica implements ReplicaProtocol {
       this.#sendToPeers(this.#peers.tick(this.#cursor.seq, this.#cursor.chain), outputs)
     }
     if (search === undefined || !(search.hasReadAll || search.hasGap)) return
-    if (record === undefined || this.#verdicts.awaitVerdict(record, search.ahead, outputs))
-      return this.#endSearch(search, outputs)
+    if (record === undefined) return this.#endSearch(search, outputs)
+    // The call may be stuck only because this replica has finished an earlier one that the others have skipped.
+    const unreflected = this.#state.findUnreflected(search.ahead.tally.state)
+    if (unreflected !== undefined) return this.#undo(unreflected, outputs)
+    if (this.#verdicts.awaitVerdict(record, search.ahead, outputs)) return this.#endSearch(search, outputs)
     // A takeover discards the checkpoints that the previous build has taken after the one that it starts from.
     const needed = Math.max(record.seq, this.#options.takesOverAt ?? 0)
     if (search.isOvertaken(needed)) return this.#awaitTransfer(needed + 1, outputs)

@@ -31,7 +31,7 @@ export interface Verdicts {
   readonly floor: number
 }
 
-export const NO_VERDICTS: Verdicts = { statements: [], claims: [], skipped: [], floor: 0 }
+const NO_VERDICTS: Verdicts = { statements: [], claims: [], skipped: [], floor: 0 }
 
 export const verdictsCodec: Codec<Verdicts> = struct({
   statements: list(statementCodec),

@@ -432,6 +432,21 @@ describe("a quarantine in other partitions", () => {
     expect(group.replica(r1).status.quarantine?.(0)).toMatchObject([{ strikes: 2, untilMs: 900_000 }])
   })
 
+  it("leaves the same state after a lift, whether or not a replica has restarted", () => {
+    const { group } = watchedGroup(() => 0)
+    const checkpoint = () => {
+      group.put(STATE_MACHINE_ENTRIES.encode("CheckpointRequest", { ignored: Buffer.of() }), OPERATOR_SOURCE)
+      group.advance(500)
+    }
+    for (const replica of group.names) group.tell(replica, shared("x", "y"))
+    checkpoint()
+    group.start(r0)
+    group.log.aheadMs = 400_000
+    group.put(encodeLift(), OPERATOR_SOURCE)
+    checkpoint()
+    expect(group.seen.halts).toEqual([])
+  })
+
   it("does not undo a lift that has yet to reach them", () => {
     const { group } = watchedGroup(() => 0)
     for (const replica of group.names) group.tell(replica, shared("x", "y"))
@@ -553,6 +568,17 @@ describe("a call that is only slow", () => {
     group.settle(group.call("render", "a"))
     group.put(encodeSkip({ seq, index: 0 }), OPERATOR_SOURCE)
     expect([value(group.settle(group.call("get", "a"))), group.seen.installed]).toEqual([1, 0])
+  })
+
+  it("is undone by a replica that has finished it and is stuck at its repetition, which the others refuse", () => {
+    const { group, machines } = watchedGroup(() => 0)
+    const seq = group.log.entries.length + 1
+    machines.costOf = (running, replica) => (replica === r2 && running.seq === seq ? 0 : endless(running))
+    group.stop(r1)
+    group.call("render", "a")
+    group.settle(group.call("render", "a"))
+    group.put(encodeSkip({ seq, index: 0 }), OPERATOR_SOURCE)
+    expect(value(group.settle(group.call("get", "a")))).toBe(1)
   })
 
   it("keeps its answer when all replicas restart on slower machines", () => {
