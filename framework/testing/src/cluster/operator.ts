@@ -85,6 +85,8 @@ export class SimulatedOperator {
   copySince: number | undefined
   /** The next roster, which a move writes to the metadata before its entry. The log may never take it. */
   announced: Roster | undefined
+  /** The roster with which a split has begun the log, unless that is the genesis. */
+  inherited: Roster | undefined
   /** Number of roster changes that took effect. */
   changes = 0
   /** All rosters sent to the log, including those still in flight. */
@@ -179,7 +181,7 @@ export class SimulatedOperator {
 
   /** Gives a log that comes from a split its parent's roster, unless the metadata has a later one. */
   inherit(roster: Roster): void {
-    if (roster.epoch > this.copy.epoch) this.#writeCopy((this.#current = roster), undefined)
+    if (roster.epoch > this.copy.epoch) this.#writeCopy((this.inherited = this.#current = roster), undefined)
   }
 
   get #isTruncated(): boolean {

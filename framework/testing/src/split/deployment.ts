@@ -276,10 +276,12 @@ export class SplitDeployment {
     // Another build may give an uncommitted letter's number to another message.
     if (view === undefined || view.position > (view.committed ?? 0)) return
     const { outbox } = view
+    // A skipped message would succeed now, but after later ones.
+    const failed = [...outbox.deadLetters()].filter(({ code }) => code !== "Stuck")
     const changes: Record<typeof kind, OutboxChange> = {
       link: { _tag: "Link", links: outbox.settings.links },
       pause: { _tag: "Pause", isPaused: true },
-      retry: { _tag: "Retry", letters: Array.from(outbox.deadLetters(), ({ delivery }) => delivery.number) },
+      retry: { _tag: "Retry", letters: failed.map(({ delivery }) => delivery.number) },
     }
     const bytes = partition.entryOf(changes[kind])
     this.world.count(`channels: ${kind}`)

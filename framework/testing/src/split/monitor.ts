@@ -125,6 +125,8 @@ export class SplitMonitor implements HostObserver {
         host.disk.read(actorRowId(OUTBOX_CLASS.type, `v${type}:${trimmed + 1}`)) === undefined
       )
         this.#report(FROZEN, `${host.partition} has deleted batch ${trimmed + 1} of the events of ${type}`)
+    // A standby may have finished a call that the voters will skip.
+    if ("stuck" in host.world.scenario && host.status.split().finalUpTo < phase.handover.position) return
     // A new build may execute the entries before the split again, as long as the split is not final.
     const { own, since } = host.status.build ?? {}
     const subject = `rows of ${host.partition} at ${phase.handover.position}, build ${own?.slice(0, 8)} since ${since}`

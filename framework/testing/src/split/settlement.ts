@@ -14,6 +14,8 @@ import { ACCOUNTS } from "./workload.ts"
 const POLL_INTERVAL_MS = 200
 /** Virtual time for each phase after the faults. */
 const PHASE_MS_MAX = 90_000
+/** A run that a stuck call has suspended tries again after a minute, which takes this long on the slowest clock. */
+const SUSPENSION_MS = 120_000
 /** A log this long grows without end. */
 const ENTRIES_MAX = 5000
 
@@ -60,7 +62,8 @@ export class SplitSettlement {
   /** Runs the clock until no obstacle is left. Reports a violation of `rule`, and returns false, if that fails. */
   until(rule: string, findObstacles: () => ReadonlyArray<string>): boolean {
     const { world, findings } = this.#deployment
-    const untilMs = world.schedule.nowMs + PHASE_MS_MAX
+    const hasStuckCalls = world.scenario.groups.some(({ each }) => "stuck" in each)
+    const untilMs = world.schedule.nowMs + PHASE_MS_MAX + (hasStuckCalls ? SUSPENSION_MS : 0)
     while (findings.failures.length === 0) {
       const obstacles = findObstacles()
       if (obstacles.length === 0) return true

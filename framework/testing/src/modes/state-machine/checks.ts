@@ -113,7 +113,7 @@ export function findDisagreements(run: StateMachineRun): ReadonlyArray<string> {
   const [{ world, agreement }, verdicts] = [run, verdictsOf(run)]
   for (const { at } of verdicts)
     world.count(
-      `stuck: skipped by ${world.log.entries()[at - 1]?.source === "operator" ? "an operator" : "the voters"}`,
+      `stuck: skipped by ${world.log.entries().find(({ seq }) => seq === at)?.source === "operator" ? "an operator" : "the voters"}`,
     )
   return agreement.disagreements(({ seq, isCheckpoint }) =>
     verdicts.some(({ execution, at }) => execution.seq <= seq && (isCheckpoint ? seq < at : seq <= at)),
@@ -175,7 +175,8 @@ export function replayLogOnReferenceExecutor(
 }
 
 function verdictsOf({ world }: StateMachineRun): ReadonlyArray<Verdict> {
-  const { scenario, log, genesis: roster, mode } = world
+  const { scenario, log, mode } = world
+  const roster = world.operator.inherited ?? world.genesis
   return scenario.stuck === undefined ? [] : verdictsIn(log.entries(), { roster, quorum: mode.quorum })
 }
 

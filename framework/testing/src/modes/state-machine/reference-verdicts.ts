@@ -15,7 +15,7 @@ export function verdictsIn(
   entries: ReadonlyArray<Entry>,
   start: { readonly roster: Roster; readonly quorum: number },
 ): ReadonlyArray<Verdict> {
-  const ahead = new ReadAhead({ ...start, seq: 0, verdicts: undefined })
+  const ahead = new ReadAhead({ ...start, seq: (entries[0]?.seq ?? 1) - 1, verdicts: undefined })
   const verdicts: Array<Verdict> = []
   for (const entry of entries) {
     ahead.read([entry])

@@ -332,10 +332,20 @@ export class SimulatedStuckCalls {
     const isStuckEverywhere = build !== undefined || !Number.isFinite(cost)
     if (this.#plan.isPatient === true && isStuckEverywhere && this.#canVotersSkip(stuck)) return
     if (Number.isFinite(cost) && this.#limits.has(replica)) return
+    if (!Number.isFinite(cost) && this.#isPassed(stuck)) return
     this.#world.count(`stuck: an operator ${Number.isFinite(cost) ? "raises the limit" : "skips"}`)
     if (!Number.isFinite(cost)) return this.#append(encodeSkip(stuck))
     this.#limits.set(replica, COST_MAX)
     this.#restart(replica)
+  }
+
+  /** `lockstep skip` refuses an entry that a quorum has applied. */
+  #isPassed({ seq }: Execution): boolean {
+    const past = this.#world.replicas.filter(({ protocol }) => {
+      const { applied = 0, role, build } = protocol?.status ?? {}
+      return applied >= seq && role === "voter" && build?.executes !== false
+    })
+    return past.length >= this.#world.mode.quorum
   }
 
   /** Judges by what has happened to the voters that the verdict lacks, and not by the proofs that they claim. */
