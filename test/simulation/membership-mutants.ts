@@ -60,7 +60,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
     file: ROSTER,
     find: "if (next.epoch !== current.epoch + 1)",
     replace: "if (next.epoch < current.epoch)",
-    seed: 104,
+    seed: 147,
     seedsMax: 500,
   },
   {

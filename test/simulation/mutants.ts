@@ -141,7 +141,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: SESSION,
     find: "this.answers.set(answer.number, outcomes === answer.outcomes ? answer : { ...answer, outcomes })",
     replace: "",
-    seed: 2,
+    seed: 3,
     seedsMax: 50,
   },
   {
