@@ -1,4 +1,5 @@
 import { randomUUID } from "node:crypto"
+import { setFlagsFromString } from "node:v8"
 import { Worker } from "node:worker_threads"
 import { determinismGuard, userCodeProgress } from "@lockstep/actor"
 import { watchdogPauseMs } from "../reports/run-with-timeout.ts"
@@ -69,6 +70,8 @@ export class WatchdogThread {
 
   /** Checks with the same `mark` have interrupted the same piece of work. */
   constructor(check: (mark: string) => void, onError: (error: unknown) => void) {
+    // While V8 optimises a running loop in the background, that loop ignores interruptions, and may fill the heap.
+    setFlagsFromString("--no-concurrent-osr")
     const name = `lockstep/watchdog/${randomUUID()}` // a process may hold two copies of the framework
     Object.defineProperty(globalThis, Symbol.for(name), {
       value: () => {

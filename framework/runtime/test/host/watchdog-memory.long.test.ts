@@ -32,3 +32,19 @@ it.each([
     expect(spawnSync(process.execPath, flags, { encoding: "utf8" }).stdout).toBe(ending)
   },
 )
+
+it("stops a short loop that fills the heap before V8 has optimised it", () => {
+  const program = `
+  import { writeSync } from "node:fs"
+  import { setTimeout } from "node:timers/promises"
+  import { watchdog } from "${new URL("../../dist/watchdog/watchdog.js", import.meta.url).href}"
+  const report = ({ cause }) => writeSync(1, cause)
+  const partition = { cpuMsMax: 60_000, endsProcess: true, saveProof() {}, record() {}, report }
+  watchdog.add(partition)
+  await setTimeout(200)
+  watchdog.beginExecution(partition)
+  function fill() { const pages = []; for (;;) pages.push(new Array(1000)) }
+  fill()`
+  const flags = ["--max-old-space-size=1024", "--input-type=module", "--eval", program]
+  expect(spawnSync(process.execPath, flags, { encoding: "utf8" }).stdout).toBe("memory")
+})
