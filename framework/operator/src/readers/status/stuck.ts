@@ -82,7 +82,7 @@ function remedyOf({ cause, replicas, missing, silent, unproven, finished }: Stuc
   const down = silent.filter((name) => name !== SURGE_REPLICA)
   if (unproven.length > 0) return `the voters cannot decide, so ${skip}${advice}`
   if (down.length > 0)
-    return `start ${down.join(", ")} with the same data directory, and the voters skip the call; if that is impossible, ${skip}${advice}`
+    return `start ${down.join(", ")} with the same data directory; after a clean stop, the voters then skip the call; otherwise ${skip}${advice}`
   const doubt = missing.length > 0 ? `if ${missing.join(", ")} still states nothing then` : "if they do not"
   return `wait a minute for the voters to skip the call; ${doubt}, ${skip}${advice}`
 }
