@@ -6,6 +6,9 @@ const STAGGER_MS = 50
 /** A tick counts as lost if the log has been silent for this long. Doubles with each loss in a row. */
 const LOST_AFTER_MS = 2000
 
+/** A tick also counts as lost after this long, because other entries may never let the log be silent. */
+const LOST_AFTER_MS_MAX = 20_000
+
 const BACKOFF_MS_MAX = 10_000
 
 /** A change between the wall clock and the monotonic clock that is larger than this means a clock was set. */
@@ -73,8 +76,13 @@ export class TickScheduler {
   #nextTickMs(dueMs: number, rank: number): number {
     const backoffOf = (baseMs: number): number => Math.min(baseMs * 2 ** this.#failures, BACKOFF_MS_MAX)
     // While entries arrive, the replica may only be behind, and its tick may be further on in the log.
-    if (this.#outstanding !== undefined)
-      return Math.max(this.#outstanding.sentMs, this.#lastEntryMs) + backoffOf(LOST_AFTER_MS)
+    if (this.#outstanding !== undefined) {
+      const { sentMs } = this.#outstanding
+      return Math.min(
+        Math.max(sentMs, this.#lastEntryMs) + backoffOf(LOST_AFTER_MS),
+        sentMs + LOST_AFTER_MS_MAX,
+      )
+    }
     if (this.#offsetMs === undefined) return 0
     const earliestMs = this.#lastStepMs + (this.#failures > 0 ? backoffOf(10) : 0)
     return Math.max(dueMs - this.#offsetMs, earliestMs) + rank * STAGGER_MS
