@@ -339,13 +339,14 @@ export class SimulatedStuckCalls {
     this.#restart(replica)
   }
 
-  /** `lockstep skip` refuses an entry that a quorum has applied. */
+  /** A correct voter has passed the entry, so a replica is stuck there only because its state is wrong. */
   #isPassed({ seq }: Execution): boolean {
-    const past = this.#world.replicas.filter(({ protocol }) => {
+    return this.#world.replicas.some(({ protocol }, index) => {
       const { applied = 0, role, build } = protocol?.status ?? {}
-      return applied >= seq && role === "voter" && build?.executes !== false
+      return (
+        applied >= seq && role === "voter" && build?.executes !== false && !this.#processes.isLying(index)
+      )
     })
-    return past.length >= this.#world.mode.quorum
   }
 
   /** Judges by what has happened to the voters that the verdict lacks, and not by the proofs that they claim. */
