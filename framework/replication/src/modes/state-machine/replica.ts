@@ -20,6 +20,7 @@ import { restoreReplica } from "./startup.ts"
 import { type AttestationComparison, type CheckpointPolicy, CheckpointTracker } from "./checkpoint-tracker.ts"
 import type { VotePayloadMode, Voter } from "./voter.ts"
 import { LogCursor, type LogViolation } from "../../replica/log-cursor.ts"
+import { PersistQueue } from "./persist-queue.ts"
 import { PeerGossip } from "./peer-gossip.ts"
 import { StateTransfer } from "./state-transfer.ts"
 import type { BuildCutover, DueCheckpoint } from "./build-cutover.ts"
@@ -83,6 +84,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   readonly #cutover: BuildCutover
   readonly #peers: PeerGossip
   readonly #checkpoints: CheckpointTracker
+  readonly #persists = new PersistQueue()
   readonly #verdicts: VerdictVoter
   /** Undefined without a watchdog. */
   readonly #quarantines: QuarantineRequester | undefined
@@ -349,6 +351,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         this.#rejoinIfDiverged(outputs)
         break
       case "Persisted":
+        this.#persists.persisted(input.seq, outputs)
         this.#attest(this.#checkpoints.persisted(input.seq), outputs)
         break
       case "Checkpoint": // for a backup or a split, a log entry requests the checkpoint instead
@@ -419,6 +422,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   #endSearch(search: VerdictSearch, outputs: Array<ReplicaOutput>): void {
     const { delivered } = search
     this.#verdicts.learn(search, this.#cursor.seq)
+    this.#persists.neededSeq ??= search.takeoverSeq
     this.#enter({ _tag: "Following" })
     if (delivered === undefined) outputs.push({ _tag: "Reattach" })
     else this.#stepFollowing({ _tag: "Entries", entries: delivered }, outputs)
@@ -717,7 +721,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   #persist(complete: ReadonlyArray<CheckpointChanges>, outputs: Array<ReplicaOutput>): void {
     for (const changes of complete) {
       invariant(changes.seq <= this.#cursor.seq, "a checkpoint covers only entries that have been applied")
-      outputs.push({ _tag: "Persist", changes, erased: this.#state.actors.takeErased() })
+      this.#persists.add({ _tag: "Persist", changes, erased: this.#state.actors.takeErased() }, outputs)
       this.#attest(this.#checkpoints.attestation(changes.seq), outputs)
     }
     if (complete.length > 0) this.#handleAttestationResult(this.#checkpoints.compare(), outputs)

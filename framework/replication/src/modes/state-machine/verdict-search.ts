@@ -26,6 +26,8 @@ export class VerdictSearch {
   /** Whether another build may have made the attestations. */
   #isMixed: boolean
   #finishedUpTo = 0
+  /** The last checkpoint that a voter has stored. Undefined unless the quorum is one. */
+  #storedSeq: number | undefined
 
   constructor(
     { readAheadStart: start, cutover }: Pick<PartitionState, "readAheadStart" | "cutover">,
@@ -37,6 +39,7 @@ export class VerdictSearch {
     this.ahead = new ReadAhead(start)
     this.#certificates = new CheckpointCertificateScanner({ from: start.seq, roster: start.roster, quorum })
     this.#lastSeq = log.lastSeq
+    if (quorum.votes === 1) this.#storedSeq = 0
   }
 
   /** Whether the server has left out an entry. The search then reads no further. */
@@ -51,6 +54,11 @@ export class VerdictSearch {
   /** A quorum has attested that this replica's build finishes the entries up to this position. */
   get finishedUpTo(): number {
     return this.#finishedUpTo
+  }
+
+  /** The checkpoint from which another build may take over, if a single voter certifies it. */
+  get takeoverSeq(): number | undefined {
+    return this.#isMixed ? this.#storedSeq : undefined
   }
 
   /** Everything that the connection has delivered, or undefined if that was too much to keep. */
@@ -78,6 +86,8 @@ export class VerdictSearch {
     this.#certificates.read([entry])
     const envelope = CORE_ENTRIES.read(entry)
     this.#isMixed ||= envelope?._tag === "BuildAnnouncement" && !this.#isOwnBuild(envelope.build)
+    if (envelope?._tag === "Attestation" && envelope.durable && this.#storedSeq !== undefined)
+      this.#storedSeq = Math.max(this.#storedSeq, envelope.seq)
     if (!this.#isMixed) this.#finishedUpTo = this.#certificates.stable?.seq ?? 0
   }
 
