@@ -43,9 +43,10 @@ describe("a replica that has missed several rosters", () => {
     replicas: ReadonlyArray<ReplicaId>,
     since: number,
     epoch = 3,
+    known = initialRoster([a, b, d]),
   ): ReadonlyArray<number> => {
     const quorum = { votes: 2, holders: 2 }
-    const scanner = new CheckpointCertificateScanner({ from: 10, roster: initialRoster([a, b, d]), quorum })
+    const scanner = new CheckpointCertificateScanner({ from: 10, roster: known, quorum })
     const checkpoint = { epoch: Epoch(epoch), seq: 10, chain: digest("c"), state: digest("s"), durable: true }
     const entryOf = (replica: ReplicaId, i: number): Entry => ({
       seq: 11 + i,
@@ -60,6 +61,10 @@ describe("a replica that has missed several rosters", () => {
 
   it("finds a checkpoint that the current voters have certified under one of them", () => {
     expect(certifiedBy([a, b], 20)).toEqual([10])
+  })
+
+  it.for([4, 5, 6])("finds it also if the replica knows the roster of epoch %i", (epoch) => {
+    expect(certifiedBy([a, b], 20, 3, { ...roster, epoch: Epoch(epoch) })).toEqual([10])
   })
 
   it("finds a checkpoint from before the repetition of the current roster's truncated entry", () => {

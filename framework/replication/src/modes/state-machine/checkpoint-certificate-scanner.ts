@@ -42,8 +42,8 @@ export class CheckpointCertificateScanner {
   #outdatedTicks = 0
   /** Each replica's last such attestations. They count if the operator repeats their roster's truncated entry. */
   #early = new Map<ReplicaId, ReadonlyArray<Attestation>>()
-  /** Whether `#roster` stands in for the unknown rosters before `#next`. One of any f+1 of its voters is correct. */
-  #countsEarlierEpochs = false
+  /** Before this position, `#roster` also stands in for earlier rosters. One of any f+1 of its voters is correct. */
+  #latestSince = 0
 
   /**
    * Creates a scanner. `roster` is the latest known membership of the group. The scanner counts checkpoint
@@ -106,19 +106,18 @@ export class CheckpointCertificateScanner {
    *
    * The scanner uses earlier rosters for the entries before `since`, because their voters may have attested a
    * checkpoint that the new voters do not have yet. That needs the preceding roster, or an `earlier` one after which
-   * the log has every change. Without either, it counts what the current voters have attested in earlier epochs.
+   * the log has every change. Where it lacks a roster, it counts what the voters of a later one have attested.
    */
   attached(from: number, roster: Roster, since: number | undefined, earlier?: Roster): void {
     this.from = from
     this.#next = undefined
+    // The metadata may lag behind the log.
+    this.#latestSince = roster.epoch < this.#roster.epoch ? Infinity : (since ?? 0)
     if (roster.epoch <= this.#roster.epoch) return
     if (earlier !== undefined && earlier.epoch > this.#roster.epoch) this.#adopt(earlier)
     const isReached = earlier !== undefined || roster.epoch === this.#roster.epoch + 1
     if (since === undefined) return this.#adopt(roster)
-    if (!isReached) {
-      this.#adopt({ ...roster, epoch: Epoch(roster.epoch - 1) })
-      this.#countsEarlierEpochs = true
-    }
+    if (!isReached) this.#adopt({ ...roster, epoch: Epoch(roster.epoch - 1) })
     this.#next = { roster, since }
   }
 
@@ -137,17 +136,17 @@ export class CheckpointCertificateScanner {
       if (this.#next !== undefined && entry.seq >= this.#next.since) this.#adopt(this.#next.roster)
       const envelope = CORE_ENTRIES.read(entry)
       if (envelope?._tag === "Reconfiguration") this.#follow(envelope.roster, entry.source)
-      else if (envelope?._tag === "Attestation") this.#handleAttestation(envelope)
+      else if (envelope?._tag === "Attestation") this.#handleAttestation(envelope, entry.seq)
     }
   }
 
-  #handleAttestation(attestation: Attestation): void {
+  #handleAttestation(attestation: Attestation, at = Infinity): void {
     if (attestation.epoch > this.#roster.epoch) {
       this.#isOutdated = true
       const earlier = this.#early.get(attestation.replica) ?? []
       this.#early.set(attestation.replica, [...earlier, attestation].slice(-EARLY_ATTESTATIONS_MAX))
     }
-    const isCounted = this.#countsEarlierEpochs && attestation.epoch < this.#roster.epoch
+    const isCounted = at < this.#latestSince && attestation.epoch < this.#roster.epoch
     if (attestation.epoch !== this.#roster.epoch && !isCounted) return
     this.#stability.add(attestation)
     this.#readable?.add(attestation)
@@ -163,7 +162,7 @@ export class CheckpointCertificateScanner {
     if (stable !== undefined) this.#former = { voters: this.holders, seq: stable.seq }
     this.#roster = roster
     this.#next = undefined
-    this.#isOutdated = this.#countsEarlierEpochs = false
+    this.#isOutdated = false
     this.#stability.adopt(roster.voters)
     this.#readable?.adopt(roster.voters)
     const early = [...this.#early.values()].flat()
