@@ -20,6 +20,15 @@ pin({ mode: "state-machine", stuckCalls: true }, [
   [9780, "a transfer that reconnects after a change of the roster still finds the earlier shards"],
 ])
 
+pin({ mode: "splits", stuckCalls: true }, [
+  [63_000_257, "a replay stores the checkpoint that another build takes over from"],
+  [
+    64_000_197,
+    "a replica that undoes a skipped call finds a checkpoint that an earlier roster has certified",
+  ],
+  [64_002_537, "ignores the dead letter of a call that arrives after the audit"],
+])
+
 pin({ mode: "primary-backup" }, [
   [138_518_001_130, "an operator wants another change while an election waits for a removed primary"],
   [57_001_628, "a backup with a slow disk stays out of sync after it has installed a checkpoint"],

@@ -19,16 +19,17 @@ export function checkSplitRun(
   const findings = new Findings()
   for (const group of groups) checkReplicas(group, findings)
   findings.failures.push(...deployment.findings.failures)
-  const letters = live.flatMap(({ outbox }) => [...(outbox?.deadLetters() ?? [])])
   findings.report(
     "no message reaches a partition that does not own its actor",
-    letters.flatMap(({ code, delivery }) => (code === "Misrouted" ? delivery.message.key : [])),
+    deployment.deadLetters.flatMap(({ code, delivery }) =>
+      code === "Misrouted" ? delivery.message.key : [],
+    ),
   )
   if (audit !== undefined) {
-    const buried = letters.filter(isBuried)
+    const buried = audit.letters.filter(isBuried)
     findings.excuse(excuse, buried.length)
     const ledgers = withoutMessages(audit.ledgers, buried)
-    const failed = letters.filter((letter) => !isBuried(letter) || isDoomed(letter))
+    const failed = audit.letters.filter((letter) => !isBuried(letter) || isDoomed(letter))
     const holds = audit.holds.filter((key) => !buried.some(({ delivery }) => delivery.message.key === key))
     checkLedgers({ ledgers, holds }, findings)
     checkDelivery(ledgers, { letters: failed, dropped: new Set() }, findings)

@@ -1,4 +1,4 @@
-import type { OutboxChange, SplitStage } from "@lockstep/replication"
+import type { DeadLetter, OutboxChange, SplitStage } from "@lockstep/replication"
 import { type CallRecord, SimulatedCaller } from "../cluster/caller.ts"
 import { type Fault, LOG_AND_CLIENT_FAULTS } from "../scenario/faults.ts"
 import { Random } from "../scheduler/random.ts"
@@ -87,6 +87,10 @@ export class SplitDeployment {
   /** The partitions of both groups that own actors. */
   get live(): ReadonlyArray<SimulatedPartition> {
     return this.groups.flatMap(({ live }) => live)
+  }
+
+  get deadLetters(): ReadonlyArray<DeadLetter> {
+    return this.live.flatMap(({ outbox }) => [...(outbox?.deadLetters() ?? [])])
   }
 
   start(): void {

@@ -1,5 +1,5 @@
 import { encodeIntoSharedBuffer } from "@lockstep/core"
-import { CursorExpired, DEFAULT_MESSAGING_LIMITS } from "@lockstep/replication"
+import { CursorExpired, type DeadLetter, DEFAULT_MESSAGING_LIMITS } from "@lockstep/replication"
 import { checkConvergence } from "../checkers/convergence.ts"
 import { EFFECTIVELY_UNLIMITED } from "../scheduler/random.ts"
 import type { Ledger } from "../workloads/accounts.ts"
@@ -26,6 +26,8 @@ export interface SplitAudit {
   readonly stamps: ReadonlyMap<string, ReadonlyArray<string>>
   /** The keys of the holds that still exist. */
   readonly holds: ReadonlyArray<string>
+  /** The dead letters at that time. A call whose caller has given up may add one later. */
+  readonly letters: ReadonlyArray<DeadLetter>
 }
 
 /** Runs the phases after the faults. It ends at the first one that does not finish. */
@@ -197,7 +199,8 @@ export class SplitSettlement {
     const ledgers = byAccount<Ledger>(0)
     const keys = [...ledgers.values()].flatMap(({ holds }) => holds)
     const exists = this.callAll(keys.map((key) => [{ group: SHOP, type: "Hold", key }, "exists"]))
-    return { ledgers, stamps: byAccount(ACCOUNTS.length), holds: keys.filter((_, i) => exists?.[i] === true) }
+    const holds = keys.filter((_, i) => exists?.[i] === true)
+    return { ledgers, stamps: byAccount(ACCOUNTS.length), holds, letters: this.#deployment.deadLetters }
   }
 }
 
