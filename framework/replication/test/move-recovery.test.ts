@@ -100,6 +100,17 @@ it("keeps the old voters' files while children may have to be derived from them"
   expect(steps).toEqual(["Wait", "Wait", "Reconfigure"])
 })
 
+it("swaps no voter while a quorum reports that children may have to be derived", () => {
+  const fit = { epoch: 5, applied: 9, durable: 9 }
+  const steps = [[a, d], [d]].map((keeping) => {
+    const answers = [a, b, c, d].map(
+      (one) => [one, { ...fit, keepsChildren: keeping.includes(one) }] as const,
+    )
+    return nextMoveStep([a, b, d], viewOf(answers))._tag
+  })
+  expect(steps).toEqual(["Wait", "Reconfigure"])
+})
+
 it("keeps a working voter that has not recorded the latest roster, while one that stays recovers", () => {
   const fit = { epoch: 5, applied: 9, durable: 0 }
   const progress = new Map(Object.entries({ b: fit, c: { ...fit, epoch: 4 }, d: fit }))

@@ -170,6 +170,9 @@ function nextVotingStep(target: ReadonlyArray<ReplicaId>, view: MoveView): MoveS
       without(voters, target).map(answerOf).some(isWorking)
     if (isUpgrading || isRecovering || target.length - unfit.length < mode.quorum)
       return wait(unfit.join("; "))
+    // The children's voters derive them only while they execute the parent, which a standby of another build does not.
+    if (target.filter((voter) => answerOf(voter)?.keepsChildren === true).length >= mode.quorum)
+      return wait(KEEPS_CHILDREN)
     return reconfigure(view, target, without([...voters, ...standbys], target))
   }
   // One of these voters is correct, so the log has the certificate.
