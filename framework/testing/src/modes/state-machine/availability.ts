@@ -26,7 +26,12 @@ export class StateMachineAvailability implements AvailabilityRules {
         ({ name, index, isUp, faults }) =>
           voters.has(name) && this.#isCorrect(index) && isUp && faults.length === 0,
       )
-      .flatMap(({ index }) => this.#world.replicas[index]?.protocol?.status ?? [])
+      .flatMap(({ index }) => {
+        const status = this.#world.replicas[index]?.protocol?.status
+        // A replica with a record may have to fetch and replay a checkpoint before it reports the call.
+        const stuck = status?.stuck ?? this.#world.disks[index]?.stuck[0]
+        return status === undefined ? [] : { waits: status.waits, build: status.build, stuck }
+      })
     if (healthy.length < mode.quorum) return "too few healthy replicas"
     if (healthy.filter(({ stuck }) => stuck === undefined).length < mode.quorum) return "a stuck call"
     const { upgrade, rollout } = this.#world.scenario
