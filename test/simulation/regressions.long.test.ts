@@ -15,6 +15,8 @@ pin({ mode: "state-machine" }, [
 pin({ mode: "state-machine", stuckCalls: true }, [
   [29467, "a replica keeps a raised limit when its build takes over"],
   [11474, "a takeover ignores the previous build's later checkpoints"],
+  [66_002_822, "an old copy of a disk brings back no proof"],
+  [66_000_322, "explains the timeouts while a stuck voter fetches its shards"],
   [15007, "a removed voter serves the checkpoint that its successors lack"],
   [16280, "shards from before two changes of the roster restore the state"],
   [9780, "a transfer that reconnects after a change of the roster still finds the earlier shards"],
@@ -26,6 +28,8 @@ pin({ mode: "splits", stuckCalls: true }, [
     64_000_197,
     "a replica that undoes a skipped call finds a checkpoint that an earlier roster has certified",
   ],
+  [66_000_371, "a move keeps the voters of a partition until they have derived its children"],
+  [66_000_878, "new voters that have finished a skipped call replay a log that has certified nothing"],
   [64_002_537, "ignores the dead letter of a call that arrives after the audit"],
 ])
 

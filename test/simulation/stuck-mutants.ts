@@ -67,6 +67,16 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
     stuckCalls: true,
   },
   {
+    name: "proof-from-an-old-copy",
+    bug: "a voter trusts the proof on a disk that was put back from a copy",
+    file: VOTER,
+    find: "own.execution.seq : Infinity",
+    replace: "own.execution.seq : 0",
+    seed: 66_002_822,
+    seedsMax: 12_000,
+    stuckCalls: true,
+  },
+  {
     name: "abstains-after-release",
     bug: "a voter of another build abstains on an entry that it has released before",
     file: VOTER,

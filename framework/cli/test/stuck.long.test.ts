@@ -1,7 +1,7 @@
 import { pathToFileURL } from "node:url"
 import { stuckCallsOf } from "@lockstep/operator/readers"
 import { type ActorClass, connect } from "lockstep"
-import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest"
 import { describeGroup, type GroupDescriptor, openConnection } from "@lockstep/nats"
 import { GroupName } from "@lockstep/core"
 import { ask, LIFT } from "@lockstep/runtime"
@@ -31,12 +31,12 @@ const POLL = { timeout: 120_000, interval: 200 }
 let bank: Deployed
 let caller: Awaited<ReturnType<typeof connectCaller>>
 
-async function connectCaller() {
+async function connectCaller(group = bank) {
   const { actors }: { actors: [ActorClass & (new () => { count(step: number): number })] } = await import(
-    pathToFileURL(bank.project.path("old/actors.js")).href
+    pathToFileURL(group.project.path("old/actors.js")).href
   )
-  const operator = operatorConnectionOptionsOf(readManifest(bank.project.path("lockstep.yaml")))
-  const keyFile = bank.project.path("keys/caller-shop.key")
+  const operator = operatorConnectionOptionsOf(readManifest(group.project.path("lockstep.yaml")))
+  const keyFile = group.project.path("keys/caller-shop.key")
   const client = await connect({ ...operator, keyFile, group: "bank", limits: { deadlineMs: POLL.timeout } })
   return { client, report: (key: string) => client.actor(actors[0], key) }
 }
@@ -118,3 +118,15 @@ describe("a signed group under a supervisor", () => {
     for (const key of ["a", "c", "d"]) expect(await caller.report(key).count(50)).toBe(6)
   }, 240_000)
 })
+
+it("skips a call that never ends with a quorum of one, whose proofs name their incarnations", async () => {
+  await using group = new Deployed(SOURCE.replace("byzantine", "crash"))
+  await group.render({ partitions: 1 })
+  group.supervisor.start()
+  await group.succeed("apply")
+  const { client, report } = await connectCaller(group)
+  onTestFinished(() => client.close())
+  expect(await report("a").count(50)).toBe(2)
+  await expect(report("a").count(0)).rejects.toMatchObject({ code: "Stuck", tookEffect: "no" })
+  expect(await report("b").count(50)).toBe(2)
+}, 240_000)

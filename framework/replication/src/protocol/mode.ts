@@ -356,7 +356,11 @@ export type ReplicaOutput =
    */
   | { readonly _tag: "Rejoin"; readonly report: HaltReport }
   /** Replace this protocol instance with one that starts from the disk, as after a restart. */
-  | { readonly _tag: "Reload" }
+  | {
+      readonly _tag: "Reload"
+      /** If set, first put the checkpoints aside. The replica has applied the log up to this position. */
+      readonly discardsUpTo?: number
+    }
   /** The replica has stopped, because continuing could produce wrong results. */
   | { readonly _tag: "Halt"; readonly report: HaltReport }
   /** Publish this event to operators. */

@@ -145,6 +145,8 @@ export interface ReplicaStatus extends CommonReplicaStatus, LogStatus, Checkpoin
   readonly hasLoadedErased?: boolean | undefined
   /** @internal No incarnation of this replica has released an entry from this position on. */
   readonly provenFrom?: number | undefined
+  /** @internal The latest incarnations that `provenFrom` accounts for. */
+  readonly writers?: ReadonlyArray<string> | undefined
   /** Returns the methods that are refused at the given Unix time, because their calls have been stuck. */
   readonly quarantine?: (nowMs: number) => ReadonlyArray<QuarantineStatus>
   /** @internal Returns the partition's messages, timers and events. Undefined if no class uses messaging. */

@@ -18,6 +18,8 @@ export interface RunningExecution extends Execution, ActorCall {
    * has passed. Undefined if the replica knows no such position.
    */
   readonly provenFrom: number | undefined
+  /** The latest incarnations that `provenFrom` accounts for. Default: none. */
+  readonly writers?: ReadonlyArray<string> | undefined
 }
 
 /** Tells the watchdog what a replica executes. */
@@ -56,6 +58,8 @@ export interface WatchdogOptions {
    * or it was blocked. Only one instance may receive it, because that instance may release these entries.
    */
   readonly provenFrom?: number | undefined
+  /** The `writers` of that status. */
+  readonly writers?: ReadonlyArray<string> | undefined
 }
 
 /** The log has acknowledged an `Append` of this protocol instance. */

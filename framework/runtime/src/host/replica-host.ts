@@ -470,7 +470,7 @@ export class ReplicaHost {
       case "Install":
         return this.#install(output)
       case "Reload":
-        return this.#reload()
+        return this.#reload(output)
       case "Append":
       case "Waive":
       case "Truncatable":
@@ -624,7 +624,8 @@ export class ReplicaHost {
     this.#log?.reattach()
   }
 
-  #reload(): void {
+  #reload({ discardsUpTo }: ReplicaOutput & { readonly _tag: "Reload" }): void {
+    if (discardsUpTo !== undefined) this.#parts.checkpoints?.putAside(discardsUpTo)
     const begin = (beginning = {}): ReplicaProtocol => this.#parts.createProtocol(beginning)
     this.#replaceProtocol(this.#parts.checkpoints?.restore(begin) ?? begin())
     this.#log?.reattach()

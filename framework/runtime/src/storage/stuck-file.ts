@@ -20,9 +20,10 @@ export interface StuckFacts {
   readonly records: ReadonlyArray<StoredRecord>
   /** The execution of the last `Abstain`. */
   readonly abstention?: Execution | undefined
-  /** See `WatchdogOptions` for this field and the next. */
+  /** See `WatchdogOptions` for the remaining fields. */
   readonly skipped: ReadonlyArray<Execution>
   readonly provenFrom?: number | undefined
+  readonly writers?: ReadonlyArray<string> | undefined
 }
 
 const FORMAT = 1
@@ -69,24 +70,28 @@ export class StuckFile {
 
 function factsIn(text: string, logId: string): StuckFacts {
   try {
-    const { format, logId: own, records, skipped = [], provenFrom } = JSON.parse(text)
+    const { format, logId: own, records, skipped = [], provenFrom, writers } = JSON.parse(text)
     const isValid =
       format === FORMAT &&
       own === logId &&
       records.every(isStoredRecord) &&
       skipped.every((one: Execution) => isCount(one.seq) && isCount(one.index)) &&
-      isCount(provenFrom ?? 0)
+      isProof({ provenFrom, writers })
     if (!isValid) return NO_FACTS
     const abstention = records.find(({ build }: StoredRecord) => build === ABSTENTION.build)
     const others = records.filter((one: StoredRecord) => one !== abstention)
-    return { records: others, abstention, skipped, provenFrom }
+    return { records: others, abstention, skipped, provenFrom, writers }
   } catch {
     return NO_FACTS
   }
 }
 
 export function isStoredRecord(one: StoredRecord): boolean {
-  return isCall(one) && [one.seq, one.index, one.round, one.provenFrom ?? 0].every(isCount)
+  return isCall(one) && [one.seq, one.index, one.round].every(isCount) && isProof(one)
+}
+
+function isProof({ provenFrom = 0, writers = [] }: Pick<StuckFacts, "provenFrom" | "writers">): boolean {
+  return isCount(provenFrom) && writers.every((one) => typeof one === "string")
 }
 
 export function isCall({ type, key, member, stack }: StoredRecord | QuarantineStatus): boolean {

@@ -110,7 +110,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   /** Returns the options of a new instance of a state machine's protocol. It inherits the proof, and uses up that on disk. */
   protocolOptions(): WatchdogOptions {
     const { file, status } = this.#setup
-    const provenFrom = this.#takeProof() ?? status()?.provenFrom
+    const { provenFrom, writers } = this.#takeProof() ?? status() ?? {}
     const records =
       file &&
       Array.from(file.facts.records, (record) => ({
@@ -118,14 +118,15 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
         isOutdated: this.quarantine.isOutdated(record),
       }))
     const { skipped, abstention } = file?.facts ?? {}
-    return { watch: this, reads: this, records, skipped, hasAbstained: abstention !== undefined, provenFrom }
+    const hasAbstained = abstention !== undefined
+    return { watch: this, reads: this, records, skipped, hasAbstained, provenFrom, writers }
   }
 
   saveProof(): void {
     const { file, status } = this.#setup
-    const { seq = 0, provenFrom: from } = this.#execution ?? { provenFrom: status()?.provenFrom }
-    const provenFrom = from && Math.max(from, seq)
-    if (provenFrom !== file?.facts.provenFrom) file?.change({ provenFrom })
+    const { provenFrom: from, writers } = this.#execution ?? status() ?? {}
+    const provenFrom = from && Math.max(from, this.#execution?.seq ?? 0)
+    if (provenFrom !== file?.facts.provenFrom) file?.change({ provenFrom, writers })
   }
 
   /** Stores the proof of a replica that stops. A full disk only makes a later skip the operator's decision. */
@@ -137,11 +138,12 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     }
   }
 
-  #takeProof(): number | undefined {
+  #takeProof(): StuckFacts | undefined {
     const { file } = this.#setup
-    const provenFrom = file?.facts.provenFrom
-    if (provenFrom !== undefined) file?.change({ provenFrom: undefined })
-    return provenFrom
+    const facts = file?.facts
+    if (facts?.provenFrom === undefined) return undefined
+    file?.change({ provenFrom: undefined, writers: undefined })
+    return facts
   }
 
   begin(running: RunningExecution): void {
@@ -220,7 +222,11 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     if (file === undefined) return
     const [execution, origin] = [this.#execution, this.#origin]
     const known = execution
-      ? { ...this.#unprovenRecordOf(execution), provenFrom: execution.provenFrom }
+      ? {
+          ...this.#unprovenRecordOf(execution),
+          provenFrom: execution.provenFrom,
+          writers: execution.writers,
+        }
       : origin?.record
     if (known !== undefined) {
       this.#recordedSeq = known.seq

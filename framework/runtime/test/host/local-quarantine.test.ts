@@ -58,6 +58,13 @@ it("reads the watchdog's file of 0.2.0, and writes one that 0.2.0 reads", () => 
   expect(JSON.parse(readFileSync(file, "utf8"))).toMatchObject({ format: 1, records, quarantine: [] })
 })
 
+it("keeps the incarnations that a proof accounts for", () => {
+  const { dataDir } = disk()
+  const proof = { provenFrom: 4, writers: ["second", "first"] }
+  new StuckFile(dataDir, PLACE).change(proof)
+  expect(new StuckFile(dataDir, PLACE).facts).toMatchObject(proof)
+})
+
 it("keeps an abstention, as a record that binds 0.2.0 too", () => {
   const { dataDir } = disk()
   const stored = () => JSON.parse(readFileSync(join(dataDir, "main-0-r0.stuck.json"), "utf8")).records

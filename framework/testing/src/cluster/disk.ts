@@ -12,6 +12,7 @@ import {
   mergeCheckpointDeltas,
   type StuckRecord,
   type Execution,
+  type WatchdogOptions,
   type StuckOutput,
 } from "@lockstep/replication"
 import { SimulatedJournal } from "./disk-journal.ts"
@@ -78,11 +79,12 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   /** Whether the disk has ever returned to a backup, whose proofs may be false. */
   wasRolledBack = false
   /** The proof that the replica's next incarnation uses up. */
-  provenFrom: number | undefined
-  #backupStuck: Pick<SimulatedDisk, "stuck" | "skipped" | "hasAbstained"> = {
+  proof: Pick<WatchdogOptions, "provenFrom" | "writers"> | undefined
+  #backupStuck: Pick<SimulatedDisk, "stuck" | "skipped" | "hasAbstained" | "proof"> = {
     stuck: [],
     skipped: [],
     hasAbstained: false,
+    proof: undefined,
   }
 
   constructor(options: {
@@ -257,7 +259,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     this.stuck = []
     this.skipped = []
     this.hasAbstained = false
-    this.provenFrom = undefined
+    this.proof = undefined
   }
 
   /** Erases the checkpoints and the journal. */
@@ -296,7 +298,8 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   backUp(): void {
     this.#backup = this.#checkpoints.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
     this.#backupState = this.state
-    this.#backupStuck = { stuck: this.stuck, skipped: this.skipped, hasAbstained: this.hasAbstained }
+    const { stuck, skipped, hasAbstained, proof } = this
+    this.#backupStuck = { stuck, skipped, hasAbstained, proof }
     this.journal.backUp()
   }
 
@@ -313,7 +316,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     this.diskLoss = isOutdated ? "outdated" : undefined
     this.#checkpoints = this.#backup.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
     this.state = isOutdated ? "lost" : this.#backupState
-    Object.assign(this, this.#backupStuck, { provenFrom: undefined, wasRolledBack: true })
+    Object.assign(this, this.#backupStuck, { wasRolledBack: true })
     this.journal.rollBack()
   }
 

@@ -170,9 +170,9 @@ export class SimulatedReplica {
 
   /** Ends the process between two steps, when it can store its proof. */
   stop(): void {
-    const provenFrom = this.#protocol?.status.provenFrom
+    const { provenFrom, writers } = this.#protocol?.status ?? {}
     this.crash()
-    this.#options.disk.provenFrom ??= provenFrom
+    if (provenFrom !== undefined) this.#options.disk.proof ??= { provenFrom, writers }
   }
 
   /** Stops reading the log. */
@@ -291,7 +291,7 @@ export class SimulatedReplica {
       case "Install":
         return this.#install(output)
       case "Reload":
-        return this.#reload()
+        return this.#reload(output)
       case "Append":
       case "Truncatable":
       case "Waive":
@@ -329,9 +329,10 @@ export class SimulatedReplica {
   }
 
   /** Like production, this drops the checkpoints that have not been written. */
-  #reload(): void {
+  #reload({ discardsUpTo }: ReplicaOutput & { readonly _tag: "Reload" }): void {
     this.#options.schedule.note(`${this.replica} reloads its checkpoint`)
     this.#options.disk.crash()
+    if (discardsUpTo !== undefined) this.#options.disk.forgetCheckpoints()
     this.#protocol = this.#restoreProtocol()
     this.#reattach()
   }

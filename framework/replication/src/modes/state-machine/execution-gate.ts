@@ -47,6 +47,7 @@ export class ExecutionGate implements CallGate, RunningExecution {
   seq = 0
   index = 0
   provenFrom: number | undefined
+  writers: ReadonlyArray<string> = []
   /** An earlier incarnation or a quorum has finished the executions before this one with the same code. */
   finishedBefore: Execution | undefined
   /** The executions that voters claim to have finished, once for each claim that was read ahead. Not replicated. */

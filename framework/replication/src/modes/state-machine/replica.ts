@@ -176,6 +176,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       mayLeave: stuck !== undefined || (this.#cutover.mayLeave && !this.#checkpoints.isTaking),
       stuck,
       provenFrom: this.#state.provenFrom,
+      writers: this.#state.gate.writers,
       quarantine: this.#quarantine,
       repeated: execution.repeated,
       malformed: this.#malformed,
@@ -259,6 +260,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (this.#hasEnded) return
     this.#quarantines?.step(this.#isExecuting ? "current" : "behind", outputs)
     if (!this.#isIn("Following") || !this.#hasReadAll) return
+    this.#verdicts.checkProofs(verdicts)
     if (this.#mustWithdraw) this.#verdicts.withdraw(verdicts, this.#voter.roster, seq, outputs)
     if (verdicts.state.statements.length === 0) return
     this.#verdicts.forgetAbstention(outputs)
@@ -539,6 +541,10 @@ export class StateMachineReplica implements ReplicaProtocol {
       outputs.push(...transfer.tick())
       if (transfer.needsRoster()) outputs.push({ _tag: "Reattach" })
       if (transfer.outdated !== undefined) return this.#resumeFollowing(transfer.outdated, outputs)
+      if (transfer.isFutile && this.#cursor.seq > 0) {
+        this.#enter({ _tag: "Replaced", report: undefined })
+        return void outputs.push({ _tag: "Reload", discardsUpTo: this.#cursor.seq })
+      }
     } else if (input._tag === "Attached") this.#attach(input, outputs)
     const checkpoint = transfer.complete
     if (checkpoint === undefined || this.#hasEnded) return

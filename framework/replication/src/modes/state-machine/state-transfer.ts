@@ -130,6 +130,11 @@ export class StateTransfer {
       : undefined
   }
 
+  /** Whether the log is complete and has certified no checkpoint, so that only a replay from its start remains. */
+  get isFutile(): boolean {
+    return this.#stalledTicks >= STALLED_TICKS && this.from <= 1 && this.#wanted.length === 0
+  }
+
   /** A message for operators if the transfer has stalled; undefined otherwise. */
   get waitReason(): string | undefined {
     return this.#stalledTicks < STALLED_TICKS ? undefined : cannotCatchUpMessage(this.from)

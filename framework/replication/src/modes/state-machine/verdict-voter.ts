@@ -20,6 +20,13 @@ import { NO_EXECUTION, REPLICAS_MAX } from "./verdict-entries.ts"
 
 /** An entry that has not appeared in the log is sent again after this many ticks. */
 const RETRY_TICKS = 2
+const WRITERS_MAX = 8
+
+/** No earlier incarnation has released an entry from `from` on, if one of `writers` has the latest statement. */
+interface Proof {
+  readonly from: number
+  readonly writers: ReadonlyArray<string>
+}
 
 /**
  * One replica's part in the verdicts: the watchdog's records, its proof, and the entries that it writes. None of this
@@ -46,13 +53,16 @@ export class VerdictVoter {
   #hasWithdrawn: boolean
   /** Whether the abstention on disk is that of an earlier incarnation. */
   #hasOldAbstention: boolean
+  /** A larger quorum masks a replica that has lost its disk or has an old copy of it, and so breaks its promise. */
+  readonly #isMasked: boolean
+  #inherited: ReadonlyArray<Proof> = []
+  #acknowledgedFrom = Infinity
 
   constructor(options: StateMachineReplicaOptions, gate: ExecutionGate, votes: number) {
     const { replica, incarnation = "", watchdog, roster } = options
-    // A larger quorum masks a replica that has lost its disk, and so breaks its promise.
-    const isMasked = watchdog === undefined || votes > 1 || roster.voters.length === 1
+    this.#isMasked = watchdog === undefined || votes > 1 || roster.voters.length === 1
     this.#hasOldAbstention = watchdog?.hasAbstained === true
-    this.#hasWithdrawn = isMasked && !this.#hasOldAbstention
+    this.#hasWithdrawn = this.#isMasked && !this.#hasOldAbstention
     this.#replica = replica
     this.#incarnation = incarnation
     this.#gate = gate
@@ -61,18 +71,45 @@ export class VerdictVoter {
     this.#skipped = watchdog?.skipped ?? []
     gate.expect(this.#skipped)
     gate.finishedBefore = this.#records.findLast(({ isOutdated }) => !isOutdated)
-    gate.provenFrom = watchdog?.provenFrom
-    for (const { seq, provenFrom } of this.#records)
-      if (provenFrom !== undefined) this.#prove(Math.max(seq, provenFrom))
+    this.#prove(
+      [{ seq: 0, ...watchdog }, ...this.#records].flatMap(({ seq, provenFrom, writers = [] }) =>
+        provenFrom === undefined ? [] : { from: Math.max(seq, provenFrom), writers },
+      ),
+    )
+    const known = this.#inherited[0]?.writers ?? []
+    const common = known.filter((one) => this.#inherited.every(({ writers }) => writers.includes(one)))
+    gate.writers = [incarnation, ...common].slice(0, WRITERS_MAX)
   }
 
   /** An earlier incarnation had ended before this one wrote the entry at `seq`, so it has seen no later entry. */
   appended(seq: number): void {
-    this.#prove(seq + 1)
+    if (seq + 1 >= this.#acknowledgedFrom) return
+    this.#acknowledgedFrom = seq + 1
+    this.#prove(this.#inherited)
   }
 
-  #prove(from: number): void {
-    this.#gate.provenFrom = Math.min(from, this.#gate.provenFrom ?? from)
+  /**
+   * Drops the proofs that an old copy of the disk has brought back. With a quorum of one, an incarnation writes a
+   * statement before it releases anything, so a proof is outdated if the log has one by an unknown writer.
+   */
+  checkProofs(tally: VerdictTally): void {
+    const own = tally.statementOf(this.#replica)
+    if (this.#isMasked || own === undefined || this.#gate.writers.includes(own.incarnation)) return
+    this.#gate.writers = this.#gate.writers.toSpliced(1, 0, own.incarnation).slice(0, WRITERS_MAX)
+    const unreleasedFrom = own.isProven && tally.stands(own) ? own.execution.seq : Infinity
+    this.#prove(
+      this.#inherited.map((proof) =>
+        proof.writers.includes(own.incarnation)
+          ? proof
+          : { ...proof, from: Math.max(proof.from, unreleasedFrom) },
+      ),
+    )
+  }
+
+  #prove(inherited: ReadonlyArray<Proof>): void {
+    this.#inherited = inherited
+    const first = Math.min(this.#acknowledgedFrom, ...inherited.map(({ from }) => from))
+    this.#gate.provenFrom = first < Infinity ? first : undefined
   }
 
   tick(): void {
@@ -105,6 +142,7 @@ export class VerdictVoter {
    * this replica that has no record. The replica must withdraw that before it executes the entry.
    */
   learn({ ahead: { tally, skipped }, finishedUpTo }: VerdictSearch, seq: number): void {
+    this.checkProofs(tally)
     this.#gate.expect(skipped)
     if (finishedUpTo >= (this.#gate.finishedBefore?.seq ?? 0))
       this.#gate.finishedBefore = { seq: finishedUpTo + 1, index: 0 }
@@ -119,6 +157,7 @@ export class VerdictVoter {
   /** Writes this replica's statement on a record. Returns true once the replica may execute the entry. */
   awaitVerdict(record: StuckRecord, ahead: ReadAhead, outputs: Array<ReplicaOutput>): boolean {
     const { tally, roster, voters, seq: seen } = ahead
+    this.checkProofs(tally)
     this.#gate.expect(ahead.skipped)
     if (includesExecution(ahead.skipped, record)) return true
     const own = tally.statementOf(this.#replica)
@@ -135,7 +174,8 @@ export class VerdictVoter {
       return true
     }
     if (!this.#isDue(`stuck ${formatExecution(record)} ${roster.epoch}`)) return false
-    const isProven = !record.isOutdated && record.seq >= (record.provenFrom ?? Infinity)
+    const provenFrom = Math.max(record.provenFrom ?? Infinity, this.#gate.provenFrom ?? Infinity)
+    const isProven = !record.isOutdated && record.seq >= provenFrom
     outputs.push(this.#statement({ execution: record, round: record.round, isProven, voters }, roster, seen))
     return false
   }

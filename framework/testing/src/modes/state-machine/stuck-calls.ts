@@ -126,9 +126,9 @@ export class SimulatedStuckCalls {
       isOutdated: record.limit < limit || record.build !== build,
     }))
     const replaced = this.#world.replicas?.[replica]?.protocol
-    const provenFrom = disk.provenFrom ?? replaced?.status.provenFrom
+    const { provenFrom, writers } = disk.proof ?? replaced?.status ?? {}
     if (replaced === undefined && provenFrom === undefined) this.#acknowledged.delete(replica)
-    disk.provenFrom = undefined
+    disk.proof = undefined
     const begin = (running: RunningExecution): void => this.#begin(running, { replica, limit, build })
     return {
       watchdog: {
@@ -136,6 +136,7 @@ export class SimulatedStuckCalls {
         skipped: disk.skipped,
         hasAbstained: disk.hasAbstained,
         provenFrom,
+        writers,
         watch: { begin, end: () => undefined },
       },
       incarnation: `${++this.#starts}`,
@@ -177,7 +178,7 @@ export class SimulatedStuckCalls {
     running: RunningExecution,
     { replica, limit, build }: Readonly<Record<"replica" | "limit" | "build", number>>,
   ): void {
-    const { seq, index, type, key, member, round, provenFrom } = running
+    const { seq, index, type, key, member, round, provenFrom, writers } = running
     if ((seq - this.#latest.seq || index - this.#latest.index) > 0) {
       this.#latest = { seq, index }
       const incident = this.#take((one) => one.kind !== "slow-in-build" && (one.member ?? member) === member)
@@ -194,10 +195,21 @@ export class SimulatedStuckCalls {
       "the watchdog ends every execution that never ends",
     )
     if (cost <= limit * 2 ** round) return
-    const record = { seq, index, type, key, member, round, provenFrom, cause: "time", stack: "" } as const
+    const record = {
+      seq,
+      index,
+      type,
+      key,
+      member,
+      round,
+      provenFrom,
+      writers,
+      cause: "time",
+      stack: "",
+    } as const
     const disk = this.#diskOf(replica)
     disk.stuck = [{ ...record, limit, build }, ...disk.stuck.filter((one) => one.seq !== seq)]
-    disk.provenFrom = provenFrom && Math.max(provenFrom, seq)
+    disk.proof = { provenFrom: provenFrom && Math.max(provenFrom, seq), writers }
     throw new ProcessEnded()
   }
 
@@ -270,7 +282,8 @@ export class SimulatedStuckCalls {
     if (output._tag !== "Append") return true
     const entry = STATE_MACHINE_ENTRIES.decode(output.bytes)
     if (entry._tag === "QuarantineRequest") this.#world.count("stuck: a voter requests a quarantine")
-    if (entry._tag === "Stuck" && entry.isProven && !this.#diskOf(index).wasRolledBack)
+    const isMasked = this.#diskOf(index).wasRolledBack && this.#world.mode.quorum > 1
+    if (entry._tag === "Stuck" && entry.isProven && !isMasked)
       invariant(
         entry.execution.seq > (this.#released.get(index) ?? 0),
         "a replica has no proof for an entry that it has released",
