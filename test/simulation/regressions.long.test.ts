@@ -30,6 +30,7 @@ pin({ mode: "splits", stuckCalls: true }, [
   ],
   [66_000_371, "a move keeps the voters of a partition until they have derived its children"],
   [66_000_878, "new voters that have finished a skipped call replay a log that has certified nothing"],
+  [68_000_817, "tells a skipped payment from another group's with the same token"],
   [64_002_537, "ignores the dead letter of a call that arrives after the audit"],
 ])
 

@@ -75,8 +75,9 @@ export function checkDelivery(
  * first account. Poison messages and echoes stay, because they end as dead letters anyway.
  */
 export function withoutMessages(ledgers: Ledgers, buried: ReadonlyArray<DeadLetter>): Ledgers {
-  const tokens = new Set(buried.map(tokenOf))
-  const isKept = (token: string): boolean => !tokens.has(token)
+  // Accounts of two groups can have the same key, and so the same tokens.
+  const tokens = new Set(buried.map((letter) => `${letter.delivery.senderGroup} ${tokenOf(letter)}`))
+  const isKept = (address: string, token: string): boolean => !tokens.has(`${address.split(":")[0]} ${token}`)
   const lost = buried.reduce((sum, letter) => sum + amountOf(letter), 0)
   return new Map(
     [...ledgers].map(([address, ledger], index) => [
@@ -84,9 +85,11 @@ export function withoutMessages(ledgers: Ledgers, buried: ReadonlyArray<DeadLett
       {
         ...ledger,
         balance: ledger.balance + (index === 0 ? lost : 0),
-        sent: new Map([...ledger.sent].map(([to, sent]) => [to, sent.filter(isKept)])),
-        scheduled: ledger.scheduled.filter(isKept),
-        alarms: new Map([...ledger.alarms].filter(([, { token }]) => isKept(token))),
+        sent: new Map(
+          [...ledger.sent].map(([to, sent]) => [to, sent.filter((token) => isKept(address, token))]),
+        ),
+        scheduled: ledger.scheduled.filter((token) => isKept(address, token)),
+        alarms: new Map([...ledger.alarms].filter(([, { token }]) => isKept(address, token))),
       },
     ]),
   )
