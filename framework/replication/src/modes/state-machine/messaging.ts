@@ -194,7 +194,7 @@ export class StateMachineMessaging {
    */
   poll(committed: number | undefined, outputs: Array<ReplicaOutput>): void {
     const { voter, cursor } = this.#parts
-    if (cursor.seq !== this.#polledSeq) this.#ticks.observeEntry()
+    if (cursor.seq !== this.#polledSeq) this.#ticks.observeEntry(Number(cursor.timeNs / 1_000_000n))
     this.#polledSeq = cursor.seq
     this.#committed = voter.mayVote ? committed : undefined
     if (this.#committed === undefined) return

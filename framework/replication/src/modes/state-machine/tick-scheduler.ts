@@ -6,7 +6,7 @@ const STAGGER_MS = 50
 /** A tick counts as lost if the log has been silent for this long. Doubles with each loss in a row. */
 const LOST_AFTER_MS = 2000
 
-/** A tick also counts as lost after this long, because other entries may never let the log be silent. */
+/** In a log that is never silent, a tick counts as lost after this long, if later entries have arrived. */
 const LOST_AFTER_MS_MAX = 20_000
 
 const BACKOFF_MS_MAX = 10_000
@@ -25,9 +25,11 @@ export class TickScheduler {
   #wallOffsetMs: number | undefined
   #nowMs = 0
   #lastEntryMs = 0
+  /** The log's time at that entry. */
+  #logMs = 0
   #lastStepMs = 0
-  /** The tick that is on its way, with the due time that it was sent for. */
-  #outstanding: { readonly dueMs: number; readonly sentMs: number } | undefined
+  /** The tick that is on its way, with the due time that it was sent for, and the log's least time by then. */
+  #outstanding: { readonly dueMs: number; readonly sentMs: number; readonly logMs: number } | undefined
   /** The number of ticks in a row that were lost or came too early. */
   #failures = 0
 
@@ -44,7 +46,8 @@ export class TickScheduler {
   }
 
   /** Notes that the log has delivered an entry of any kind. */
-  observeEntry(): void {
+  observeEntry(timeMs: number): void {
+    this.#logMs = timeMs
     this.#lastEntryMs = this.#nowMs
   }
 
@@ -69,7 +72,8 @@ export class TickScheduler {
     const delayMs = Math.max(0, this.#nextTickMs(dueMs, rank) - this.#nowMs)
     if (delayMs > 0) return delayMs
     if (this.#outstanding !== undefined) this.#failures++
-    this.#outstanding = { dueMs, sentMs: this.#nowMs }
+    const logMs = Math.max(this.#logMs, this.#nowMs + (this.#offsetMs ?? -Infinity))
+    this.#outstanding = { dueMs, sentMs: this.#nowMs, logMs }
     return 0
   }
 
@@ -77,10 +81,10 @@ export class TickScheduler {
     const backoffOf = (baseMs: number): number => Math.min(baseMs * 2 ** this.#failures, BACKOFF_MS_MAX)
     // While entries arrive, the replica may only be behind, and its tick may be further on in the log.
     if (this.#outstanding !== undefined) {
-      const { sentMs } = this.#outstanding
+      const { sentMs, logMs } = this.#outstanding
       return Math.min(
         Math.max(sentMs, this.#lastEntryMs) + backoffOf(LOST_AFTER_MS),
-        sentMs + LOST_AFTER_MS_MAX,
+        this.#logMs > logMs + LOST_AFTER_MS ? sentMs + LOST_AFTER_MS_MAX : Infinity,
       )
     }
     if (this.#offsetMs === undefined) return 0
