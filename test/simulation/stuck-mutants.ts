@@ -62,7 +62,7 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
     file: VOTER,
     find: "watchdog === undefined || votes > 1 ||",
     replace: "true ||",
-    seed: 11_380,
+    seed: 14_165,
     seedsMax: 12_000,
     stuckCalls: true,
   },

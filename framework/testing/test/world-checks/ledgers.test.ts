@@ -9,10 +9,12 @@ import { checkDelivery, withoutMessages } from "../../src/world-checks/ledgers.t
 function brokenRules(...buried: ReadonlyArray<string>): ReadonlyArray<string> {
   const payer = Object.assign(new Account(), { sent: new Map([["payee", ["first", "second"]]]) })
   payer.balance -= 10
-  const ledgers = new Map(Object.entries({ payer, payee: new Account() }))
+  const ledgers = new Map(Object.entries({ "shop:payer": payer, payee: new Account() }))
   const letters = buried.map(
     (token) =>
-      ({ delivery: { message: { member: "credit", args: encode([token, 5]) } } }) as unknown as DeadLetter, // the checks read no other field
+      ({
+        delivery: { senderGroup: "shop", message: { member: "credit", args: encode([token, 5]) } },
+      }) as unknown as DeadLetter, // the checks read no other field
   )
   const findings = new Findings()
   checkDelivery(withoutMessages(ledgers, letters), { letters: [], dropped: new Set() }, findings)
