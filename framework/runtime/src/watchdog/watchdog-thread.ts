@@ -70,8 +70,8 @@ export class WatchdogThread {
 
   /** Checks with the same `mark` have interrupted the same piece of work. */
   constructor(check: (mark: string) => void, onError: (error: unknown) => void) {
-    // While V8 optimises a running loop in the background, that loop ignores interruptions, and may fill the heap.
-    setFlagsFromString("--no-concurrent-osr")
+    // With this optimisation, a loop that only allocates ignores interruptions, and fills the heap.
+    setFlagsFromString("--no-turboshaft-loop-unrolling")
     const name = `lockstep/watchdog/${randomUUID()}` // a process may hold two copies of the framework
     Object.defineProperty(globalThis, Symbol.for(name), {
       value: () => {

@@ -33,7 +33,7 @@ it.each([
   },
 )
 
-it("stops a short loop that fills the heap before V8 has optimised it", () => {
+it("stops a short loop that fills the heap after V8 has optimised it", () => {
   const program = `
   import { writeSync } from "node:fs"
   import { setTimeout } from "node:timers/promises"
