@@ -10,7 +10,7 @@ import { readFileSync } from "node:fs"
 const EXCUSED = [
   // A mode does not give every guarantee.
   /test\/conformance\/conformance\S* .*: not given, because /,
-  /test\/conformance\/command-rules\S* .*idempotency key/,
+  /test\/conformance\/(command-rules|rate-limits)\S* .*idempotency key/,
   // Building the collector takes minutes, so the hosted workflow runs this test after each soak.
   /test\/integration\/collector\./,
   // These take minutes too, and also run after each soak.

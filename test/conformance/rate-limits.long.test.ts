@@ -78,7 +78,7 @@ describe.each(FOUR_MODES)("a %s group with two partitions and a rate limit", (_n
   }, 120_000)
   afterAll(() => stack.disposeAsync(), 120_000)
 
-  it("never tells the repetition of an executed command that it took no effect", async ({ skip }) => {
+  it("never tells a repetition under its idempotency key that it took no effect", async ({ skip }) => {
     skip(mode.traits.executes === "any", "the modes that merge refuse all idempotency keys")
     const shop = await open("shop")
     const add = (idempotencyKey: string) =>

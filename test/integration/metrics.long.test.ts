@@ -173,9 +173,9 @@ describe("state machine metrics", () => {
     expect([r0, r1 > 0, r2]).toEqual([0, true, 0])
     expect(await values(meters, METRICS.margin)).toEqual({ "": 0 })
     expect(await values(meters, METRICS.events)).toMatchObject({ "r1 rejoining": 1, "r0 rejoining": 0 })
-    // r1 rejoined, diverged again and halted.
+    // r1 may have fetched a checkpoint, so it needs further calls to diverge again and halt.
     await expect
-      .poll(() => values(meters, METRICS.state), soon)
+      .poll(() => counter.add().then(() => values(meters, METRICS.state)), soon)
       .toMatchObject({ "r0 following": 1, "r1 following": 0, "r1 halted": 1 })
   })
 })

@@ -173,6 +173,12 @@ describe.each(SETTINGS)("%s", (name, mode) => {
     const wrong = findTraceProblems({
       spans: receiver.spans,
       incarnations: incarnations.of,
+      fetched: group.replicas.flatMap(({ replica, log }) =>
+        log.flatMap(({ event, seq }, i) => {
+          const from = log.slice(0, i).findLast((one) => one["event"] === "restored")?.["seq"] ?? 0
+          return event === "installed" ? { replica, from: Number(from), to: Number(seq) } : []
+        }),
+      ),
       outside,
       retries,
       isVoted: mode.traits.decides === "votes",

@@ -12,6 +12,8 @@ export interface Run {
   readonly spans: ReadonlyArray<{ readonly instance: string; readonly span: ReceivedSpan }>
   /** The incarnations of each replica. Any other instance has exported all its spans. */
   readonly incarnations: ReadonlyMap<string, ReadonlyArray<Incarnation>>
+  /** The entries after `from` up to `to`, which a replica has covered with a peer's checkpoint. */
+  readonly fetched?: ReadonlyArray<{ readonly replica: string; readonly from: number; readonly to: number }>
   /** Whether replicas vote, in which case each one executes every call. */
   readonly isVoted: boolean
   /** Ids of parent spans that other services made and did not export here. */
@@ -175,7 +177,7 @@ class Forest {
     }
   }
 
-  /** Whether the replica replayed the call after a restart, or was killed before it could export the span. */
+  /** Whether the replica replayed or fetched the call after a restart, or was killed before it could export the span. */
   #isExcused(replica: string, { startMs, endMs, about }: Node): boolean {
     const seq = Number(about[ATTRIBUTES.logSeq])
     const isReplayed = this.#of("replay").some(
@@ -184,7 +186,10 @@ class Forest {
         seq > Number(replay.about[ATTRIBUTES.replayFrom]) &&
         seq <= Number(replay.about[ATTRIBUTES.replayTo]),
     )
-    return isReplayed || this.#isLost(replica, startMs) || this.#isLost(replica, endMs)
+    const isFetched = this.#run.fetched?.some(
+      (one) => one.replica === replica && seq > one.from && seq <= one.to,
+    )
+    return isReplayed || isFetched === true || this.#isLost(replica, startMs) || this.#isLost(replica, endMs)
   }
 
   /** A replay produces one span per restart, and no spans for the replayed commands. */
