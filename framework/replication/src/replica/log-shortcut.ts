@@ -16,6 +16,8 @@ const FAR_INTERVALS = 4
 const FAR_BYTES = 4 * 1024 * 1024
 /** The shortcut is abandoned after this long without progress. That is before a transfer reports a stall. */
 const PATIENCE_MS = 8000
+/** The same for a replay of at most `FAR_BYTES`, which takes less time than a longer wait. */
+const SHORT_PATIENCE_MS = 3000
 
 /** What a shortcut needs to know about a mode. */
 interface ShortcutRules {
@@ -53,6 +55,7 @@ export class LogShortcut implements ReplicaProtocol {
   #members: ReadonlyArray<ReplicaId> = []
   /** The time since the last progress, and the replicas that have offered nothing usable in that time. */
   #idleMs = 0
+  #patienceMs = PATIENCE_MS
   readonly #lacking = new Set<ReplicaId>()
 
   constructor(
@@ -106,16 +109,25 @@ export class LogShortcut implements ReplicaProtocol {
     return [{ _tag: "Locate", from: applied + 1 }]
   }
 
-  #isFar({ firstSeq, lastSeq, bytes }: LogConnectedInput, seq: number): boolean {
+  #isFar(log: LogConnectedInput, seq: number): boolean {
     const { replayBytesMin = Infinity, checkpointEveryBatches } = this.#options
-    const entries = seq - Math.max(this.#replica.status.applied, firstSeq - 1)
+    const { entries, size } = this.#replayUpTo(log, seq)
     if (checkpointEveryBatches === undefined || entries <= 0) return false
-    const size = entries * (bytes === undefined ? ENTRY_OVERHEAD_BYTES : bytes / (lastSeq - firstSeq + 1))
     return size > replayBytesMin && (size > FAR_BYTES || entries > FAR_INTERVALS * checkpointEveryBatches)
+  }
+
+  #replayUpTo(
+    { firstSeq, lastSeq, bytes }: LogConnectedInput,
+    seq: number,
+  ): Record<"entries" | "size", number> {
+    const entries = seq - Math.max(this.#replica.status.applied, firstSeq - 1)
+    const entryBytes = bytes === undefined ? ENTRY_OVERHEAD_BYTES : bytes / (lastSeq - firstSeq + 1)
+    return { entries, size: entries * entryBytes }
   }
 
   #located(log: LogConnectedInput, seq: number): ReadonlyArray<ReplicaOutput> {
     if (!this.#isFar(log, seq)) return this.#end()
+    if (this.#replayUpTo(log, seq).size <= FAR_BYTES) this.#patienceMs = SHORT_PATIENCE_MS
     const cursor = new LogCursor(this.#options)
     if (this.#header !== undefined) cursor.restore(this.#rules.positionOf(this.#header))
     const until = Math.max(cursor.seq, this.#options.before?.seq ?? 0)
@@ -168,7 +180,7 @@ export class LogShortcut implements ReplicaProtocol {
   /** Call it once per tick. */
   #isHopeless(): boolean {
     this.#idleMs += this.#rules.tickMs
-    return this.#idleMs >= PATIENCE_MS || this.#members.every((member) => this.#lacking.has(member))
+    return this.#idleMs >= this.#patienceMs || this.#members.every((member) => this.#lacking.has(member))
   }
 
   #passOn(log: LogConnectedInput, now: ClockReading | undefined): ReadonlyArray<ReplicaOutput> {
