@@ -108,6 +108,12 @@ export class DividingHost {
     return this.#recordedEpoch > 0
   }
 
+  /** As in production, a voter with an empty disk is not ready until it has reached the log and caught up. */
+  isReady(isPublished: boolean): boolean {
+    const isNeeded = this.hasFiles || (isPublished && this.world.operator.stated.voters.includes(this.name))
+    return !isNeeded || this.status?.caughtUp === true
+  }
+
   /** Undefined unless the replica runs. */
   get status(): ReplicaStatus | undefined {
     return this.replica.isUp ? this.replica.protocol?.status : undefined

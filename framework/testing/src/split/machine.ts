@@ -52,8 +52,8 @@ export class SimulatedMachine implements HostProcess {
   }
 
   /** Whether a supervisor may restart the next machine. */
-  get isReady(): boolean {
-    return this.isRunning && this.hosts.every((host) => !host.hasFiles || host.status?.caughtUp === true)
+  isReady(published: number): boolean {
+    return this.isRunning && this.hosts.every((host) => host.isReady(host.partition < published))
   }
 
   /** Whether a replica tells its operator to bring the old build back. */
