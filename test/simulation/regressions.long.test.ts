@@ -31,6 +31,7 @@ pin({ mode: "splits", stuckCalls: true }, [
   ],
   [66_000_371, "a move keeps the voters of a partition until they have derived its children"],
   [66_000_878, "new voters that have finished a skipped call replay a log that has certified nothing"],
+  [71_001_361, "a rollout waits for a voter that has lost its disk and cannot reach the log"],
   [68_000_817, "tells a skipped payment from another group's with the same token"],
   [64_002_537, "ignores the dead letter of a call that arrives after the audit"],
 ])
@@ -74,6 +75,10 @@ pin({ mode: "workflows" }, [
 
 pin({ mode: "new-builds" }, [
   [2652, "holds a rollout until a replica's own announcement is in the log, after its rollback and return"],
+])
+
+pin({ mode: "new-builds", stuckCalls: true }, [
+  [71_002_275, "a takeover starts again if a pending write replaces rows that its download has counted on"],
 ])
 
 pin({ mode: "slow-cutover" }, [

@@ -14,13 +14,16 @@ import type {
 export class ScriptedReplica implements ReplicaProtocol {
   readonly incarnation: string
   readonly journal: ReadonlyArray<string>
+  readonly options: ReplicaOptions
   readonly inputs: Array<ReplicaInput> = []
   readonly times: Array<number | undefined> = []
   term: TermStatus | undefined
   answer: (input: ReplicaInput) => ReadonlyArray<ReplicaOutput> = () => []
   readonly #roster: Roster
 
-  constructor({ incarnation = "", journal = [], roster }: ReplicaOptions) {
+  constructor(options: ReplicaOptions) {
+    const { incarnation = "", journal = [], roster } = options
+    this.options = options
     this.incarnation = incarnation
     this.journal = [...journal].map((record) => Buffer.from(record).toString())
     this.#roster = roster

@@ -137,16 +137,16 @@ export class ReplicaCheckpoints {
    */
   install<Protocol>(
     checkpoint: StagedCheckpoint,
-    make: (restore: Checkpoint) => Protocol,
+    make: (restore: Checkpoint, isWhole: boolean) => Protocol,
   ): { readonly isWhole: boolean; readonly begun: Protocol | undefined } {
     if (this.#fullCopyPersister === undefined)
       return {
         isWhole: true,
-        begun: make({ header: checkpoint.header, rows: this.#stage.take(checkpoint) }),
+        begun: make({ header: checkpoint.header, rows: this.#stage.take(checkpoint) }, true),
       }
     const isWhole = this.#fullCopyPersister.holds(checkpoint)
     if (isWhole) this.#fullCopyPersister.install(checkpoint)
-    return { isWhole, begun: this.#fullCopyPersister.restore(make) }
+    return { isWhole, begun: this.#fullCopyPersister.restore((restore) => make(restore, isWhole)) }
   }
 
   /** Records on disk whether the replica is on probation, so that probation survives a restart. */

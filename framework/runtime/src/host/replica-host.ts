@@ -611,12 +611,14 @@ export class ReplicaHost {
     // Reset the journal first: its records do not continue from the new checkpoint, and a replica that needs
     // a checkpoint can do without them.
     this.#parts.journal?.reset()
-    const { isWhole, begun } = requirePart(this.#parts.checkpoints).install(checkpoint, (restore) =>
-      this.#parts.createProtocol({
-        restore,
-        ...options,
-        ...(takesOverAt !== undefined && { takesOverAt }),
-      }),
+    const { isWhole, begun } = requirePart(this.#parts.checkpoints).install(
+      checkpoint,
+      (restore, isFetched) =>
+        this.#parts.createProtocol({
+          restore,
+          ...options,
+          ...(isFetched && takesOverAt !== undefined && { takesOverAt }),
+        }),
     )
     this.#replaceProtocol(begun ?? this.#parts.createProtocol(options))
     const { applied: seq, actors } = this.#protocol.status

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { openConnection } from "@lockstep/nats"
 import { digest, ReplicaId } from "@lockstep/core"
-import type { TermStarted, TermStatus } from "@lockstep/replication"
+import type { AnyReplicaOptions, TermStarted, TermStatus } from "@lockstep/replication"
 import { handOver, HandOverUnfinished, type Host, host, type HostEvent, Query, Replicated } from "lockstep"
 import { type Server, startServer } from "lockstep/develop"
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from "vitest"
@@ -206,6 +206,30 @@ describe("the host of a mode with a primary", () => {
     await expect.poll(() => protocolOf("r0") === protocol, soon).toBe(false)
     expect(protocolOf("r0").journal).toEqual([])
     expect(events.map(({ event }) => event)).not.toContain("installed")
+  })
+
+  it.each([
+    ["a complete checkpoint", new Map(), { header: "fetched", takesOverAt: 7 }],
+    ["its own if the other is incomplete", new Map([[0, digest("missing")]]), { header: "own" }],
+  ])("takes over from another build only as told: it starts from %s", async (_name, buckets, expected) => {
+    await using _ = await start("r0", mkdtempSync(join(root, "data-")))
+    const protocol = protocolOf("r0")
+    const changes = {
+      seq: 5,
+      header: bytes("own"),
+      state: digest("own"),
+      rows: new Map(),
+      buckets: new Map(),
+    }
+    protocol.answer = ({ _tag }) => {
+      if (_tag === "Message") return [{ _tag: "Persist", changes }]
+      if (_tag !== "Persisted") return []
+      return [{ _tag: "Install", checkpoint: { seq: 3, header: bytes("fetched"), buckets }, takesOverAt: 7 }]
+    }
+    await prompt("r0")
+    await expect.poll(() => protocolOf("r0") === protocol, soon).toBe(false)
+    const { restore, takesOverAt } = protocolOf("r0").options as AnyReplicaOptions
+    expect({ header: restore && Buffer.from(restore.header).toString(), takesOverAt }).toEqual(expected)
   })
 
   it("performs all outputs of one input before the next input, even a re-entrant one", async () => {

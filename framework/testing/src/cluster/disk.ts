@@ -217,15 +217,16 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   }
 
   /**
-   * Installs a checkpoint that was fetched from a peer: clears the journal, and replaces all stored
-   * checkpoints with the fetched one. If part of the fetched checkpoint is missing from the disk, the journal
-   * is still cleared but the old checkpoints are kept.
+   * Clears the journal and the pending writes, and replaces all stored checkpoints with one that was fetched from a
+   * peer. Returns false, and keeps the old checkpoints, if part of the fetched one is missing from the disk.
    */
-  install(checkpoint: StagedCheckpoint): void {
+  install(checkpoint: StagedCheckpoint): boolean {
     const { seq, header, buckets } = checkpoint
     this.journal.clear() // its records do not continue this checkpoint
+    this.#pending = []
+    this.#unwritten = undefined
     const held = this.#held()
-    if ([...buckets.values()].some((digest) => !held.has(digest))) return
+    if ([...buckets.values()].some((digest) => !held.has(digest))) return false
     const own = this.#newest
     const staying = [...(own?.rows ?? [])].filter(([id]) => {
       const index = bucketOfRow(id)
@@ -233,8 +234,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     })
     const rows = new Map([...staying, ...this.#stage.take(checkpoint)])
     this.#checkpoints = [{ seq, header, buckets, rows }]
-    this.#pending = []
-    this.#unwritten = undefined
+    return true
   }
 
   /** Simulates a process crash: only a random prefix of the unsynced writes survives. */

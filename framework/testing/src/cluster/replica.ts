@@ -488,14 +488,14 @@ export class SimulatedReplica {
     try {
       const { header } = checkpoint
       const isWhole = mode.storage === "copies"
-      if (isWhole) disk.install(checkpoint)
+      const isInstalled = isWhole && disk.install(checkpoint)
       const rows = isWhole ? undefined : disk.stage.take(checkpoint)
       // a full copy reuses local rows, which may be corrupt
       this.#protocol =
         rows === undefined
           ? this.#restoreProtocol({
               replayBytesMin: undefined,
-              ...(takesOverAt !== undefined && { takesOverAt }),
+              ...(isInstalled && takesOverAt !== undefined && { takesOverAt }),
             })
           : this.#createProtocol({ replayBytesMin: undefined, restore: { header, rows } })
     } catch (cause) {
