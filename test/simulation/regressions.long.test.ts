@@ -18,6 +18,7 @@ pin({ mode: "state-machine", stuckCalls: true }, [
   [66_002_822, "an old copy of a disk brings back no proof"],
   [66_000_322, "explains the timeouts while a stuck voter fetches its shards"],
   [70_001_031, "replicas soon replay a short log if the shards of its checkpoint are damaged"],
+  [72_001_102, "a voter that lags fetches an earlier checkpoint if a takeover has discarded the latest"],
   [15007, "a removed voter serves the checkpoint that its successors lack"],
   [16280, "shards from before two changes of the roster restore the state"],
   [9780, "a transfer that reconnects after a change of the roster still finds the earlier shards"],

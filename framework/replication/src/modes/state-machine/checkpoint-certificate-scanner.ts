@@ -19,6 +19,7 @@ import {
  */
 const ROSTER_REFRESH_TICKS = 8
 const EARLY_ATTESTATIONS_MAX = 8
+const SUPERSEDED_MAX = 8
 
 /**
  * Finds certified checkpoints by scanning the log without executing it. Each replica appends an attestation
@@ -44,6 +45,7 @@ export class CheckpointCertificateScanner {
   #early = new Map<ReplicaId, ReadonlyArray<Attestation>>()
   /** Before this position, `#roster` also stands in for earlier rosters. One of any f+1 of its voters is correct. */
   #latestSince = 0
+  #superseded: ReadonlyArray<StableCheckpoint> = []
 
   /**
    * Creates a scanner. `roster` is the latest known membership of the group. The scanner counts checkpoint
@@ -91,6 +93,11 @@ export class CheckpointCertificateScanner {
     return [...known].flatMap((certificate) =>
       certificate === undefined || certificate.seq + 1 < this.from ? [] : [certificate],
     )
+  }
+
+  /** The last durable checkpoints before the latest. A takeover keeps one of them, and discards the later ones. */
+  get superseded(): ReadonlyArray<StableCheckpoint> {
+    return this.#superseded.filter(({ seq }) => seq + 1 >= this.from)
   }
 
   /** Replicas that may have checkpoints: voters and standbys, and removed voters until their successors store one. */
@@ -148,8 +155,11 @@ export class CheckpointCertificateScanner {
     }
     const isCounted = at < this.#latestSince && attestation.epoch < this.#roster.epoch
     if (attestation.epoch !== this.#roster.epoch && !isCounted) return
+    const before = this.durable
     this.#stability.add(attestation)
     this.#readable?.add(attestation)
+    if (before !== undefined && before.seq !== this.durable?.seq)
+      this.#superseded = [before, ...this.#superseded].slice(0, SUPERSEDED_MAX)
   }
 
   #follow(next: Roster, source: string): void {

@@ -280,7 +280,9 @@ export class StateTransfer {
   }
 
   get #wanted(): ReadonlyArray<StableCheckpoint> {
-    return this.#due === undefined ? this.#certificates.all : [this.#due.certified]
+    if (this.#due !== undefined) return [this.#due.certified]
+    const { all, superseded } = this.#certificates
+    return this.#stalledTicks < STALLED_TICKS ? all : [...all, ...superseded]
   }
 
   #requestManifest(): ReadonlyArray<TransferRequestOutput> {

@@ -184,6 +184,15 @@ describe("a replica that fetches a checkpoint", () => {
     expect(pieces).toBe(Math.ceil(9_000_000 / (256 * 1024)))
   })
 
+  it("falls back to an earlier certified checkpoint if a takeover has discarded the latest", () => {
+    const discarded = new MemoryCheckpoints().add(12, rowsOf(5, "later"))
+    const fetching = new Fetching(new Map([r0, r1].map((peer) => [peer, library])))
+    fetching.transfer.read([...attested(library, 7, [r0, r1]), ...attested(discarded, 12, [r0, r1])])
+    expect(fetching.run(10)).toBeUndefined()
+    fetching.run(20)
+    expect(fetching.transfer.complete?.seq).toBe(7)
+  })
+
   it("waits for a tick once every peer has sent wrong data", () => {
     const peers = new Map([r0, r1].map((peer) => [peer, library]))
     const fetching: Fetching = new Fetching(peers, (_, answer) => {
