@@ -165,7 +165,7 @@ export class SimulatedGroup {
     const isCalm =
       schedule.nowMs > this.#calmFromMs &&
       this.faulty.filter(({ isLiar }) => !isLiar).length < this.plan.each.faults
-    if (!isCalm || !this.machines.every((machine) => machine.isReady(this.published)))
+    if (!isCalm || !this.machines.every(({ isReady }) => isReady))
       return schedule.after(SUPERVISOR_POLL_MS, "a supervisor looks", () => this.rollOut(remaining))
     this.isRollingOut = next !== undefined
     next?.deploy(1, () => {

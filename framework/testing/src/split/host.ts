@@ -64,6 +64,7 @@ export class DividingHost {
   readonly #observer: HostObserver
   /** The latest epoch that has listed this machine. 0 while it has no files. */
   #recordedEpoch = 0
+  #hasReachedLog = false
   #definitions: ReadonlyMap<string, ActorDefinition> = new Map()
   #divider: Divider | undefined
   #isStepDue = false
@@ -108,10 +109,9 @@ export class DividingHost {
     return this.#recordedEpoch > 0
   }
 
-  /** As in production, a voter with an empty disk is not ready until it has reached the log and caught up. */
-  isReady(isPublished: boolean): boolean {
-    const isNeeded = this.hasFiles || (isPublished && this.world.operator.stated.voters.includes(this.name))
-    return !isNeeded || this.status?.caughtUp === true
+  /** As in production, a process with an empty disk is not ready before it has reached the log. */
+  get isReady(): boolean {
+    return this.hasFiles ? this.status?.caughtUp === true : this.#hasReachedLog
   }
 
   /** Undefined unless the replica runs. */
@@ -184,6 +184,7 @@ export class DividingHost {
   reread(): void {
     const { log, network, operator } = this.world
     if (!this.machine.isRunning || log.isUnavailable || network.isCut("log", this.name)) return
+    this.#hasReachedLog = true
     this.#takeOffer()
     if (!this.hasFiles && !this.#mayOpen()) return
     const { roster } = operator.readCopy()
@@ -204,6 +205,7 @@ export class DividingHost {
     this.replica.crash()
     this.replica.isRetired = true
     this.#offer = undefined
+    this.#hasReachedLog = false
   }
 
   erase(): void {

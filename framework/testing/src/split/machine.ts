@@ -52,8 +52,8 @@ export class SimulatedMachine implements HostProcess {
   }
 
   /** Whether a supervisor may restart the next machine. */
-  isReady(published: number): boolean {
-    return this.isRunning && this.hosts.every((host) => host.isReady(host.partition < published))
+  get isReady(): boolean {
+    return this.isRunning && this.hosts.every(({ isReady }) => isReady)
   }
 
   /** Whether a replica tells its operator to bring the old build back. */
