@@ -1,5 +1,5 @@
-import { ApproximateLruCache } from "@lockstep/core"
-import type { IdempotencyCache } from "./idempotency.ts"
+import { ApproximateLruCache, type PageTree } from "@lockstep/core"
+import type { IdempotencyCache } from "./idempotency-cache.ts"
 
 /**
  * Approximate size limit of the cache of decoded actors, which saves the next execution from decoding their
@@ -34,4 +34,6 @@ export interface CachedActor {
   /** A copy of the state in `row`, which user code reaches only through read-only views. */
   fields: object | undefined
   answers: IdempotencyCache | undefined
+  /** The trees that `row` points to. A migrated instance may have others. */
+  trees: ReadonlyArray<PageTree>
 }

@@ -16,8 +16,12 @@ export interface ActorDefinition {
   readonly actorClass: ActorClass
   readonly onError: "keep" | "rollback"
   readonly idempotencyKeys: "per-caller" | "shared"
+  /** How long an actor keeps every idempotency key. Undefined if the class leaves that to the default. */
+  readonly idempotencyPeriodMs: number | undefined
   readonly messaging: boolean
   readonly values: ValueClasses
+  /** Whether the constructor creates a `Table`. If not, no field may hold one. */
+  readonly hasTables: boolean
   /** How long an actor lives after its last command. Undefined if it does not expire. */
   readonly expiresAfterMs: number | undefined
   /**

@@ -23,11 +23,12 @@ import {
   type IdempotentCall,
   idempotencyKeyOwnerOf,
 } from "./idempotency.ts"
+import type { KeyRetention } from "./idempotency-cache.ts"
 import { type ReceivedMessage, type Action } from "./messaging.ts"
 import { KEYS_METHOD } from "./key-listing.ts"
 import type { ActorCall, CallGate } from "./quarantine.ts"
 import { FrozenActor } from "./row.ts"
-import { answersWith, type StoredAnswers } from "./stored-answers.ts"
+import { answersIn, type StoredAnswers } from "./stored-answers.ts"
 import { SCHEMA_THREW, validateArgumentsAtReplica } from "./validation/enforcement.ts"
 import { runUserCode, type UserCodeSite, UserCodeFailure } from "./user-code.ts"
 import { isDeleting } from "./action-context.ts"
@@ -43,13 +44,12 @@ export interface CalledMethod {
   readonly rules: ExecutionRules
 }
 
-/** The sender of a call, the time of the call, and the state that decides its admission. */
+/** The sender of a call, and the state that decides its admission. */
 export interface CallOrigin {
   /** The client's id. */
   readonly caller: string
   /** Set if the call handles a message. It then has no client. */
   readonly message?: ReceivedMessage | undefined
-  readonly nowMs: number
   /** Set if the class has too many undelivered messages or open runs to accept the call. Describes the limit. */
   readonly backlog?: string | undefined
   /** With `backlog`, the names of the actor's recurring timers. If it has any, the command runs, and `isKeptOverBacklog` decides. */
@@ -66,6 +66,12 @@ export interface ArrivingCall extends ActorCall, Pick<CallOrigin, "caller" | "me
   readonly throttle?: ((client: string) => RateLimitShare | undefined) | undefined
   readonly ownership?: Ownership | undefined
   readonly gate: CallGate | undefined
+}
+
+/** The idempotency keys of a call's actor. Only a call that has a key asks for them. */
+export interface ActorKeys {
+  readonly answers: StoredAnswers
+  readonly retention: KeyRetention
 }
 
 /** A call's decoded arguments, with its idempotency key if it has one. */
@@ -142,7 +148,7 @@ export class Admission {
     method: CalledMethod,
     args: ByteSlice,
     origin: CallOrigin,
-    storedAnswers: () => StoredAnswers,
+    keysOf: () => ActorKeys,
   ): Refusal | Uint8Array {
     const mayRepeat =
       method.rules.answersEveryRepetition && this.#options.supportsKeys && hasIdempotencyKey(args)
@@ -152,7 +158,8 @@ export class Admission {
     if (Array.isArray(sent)) return refusal
     // Only the schemas could tell whether further arguments are defaults.
     const extendsCall = (digest: string): boolean => leadingCountOf(method, sent.args, digest) >= 0
-    return answersWith(sent.key, storedAnswers())?.outcomeOf(sent, origin.nowMs, extendsCall) ?? refusal
+    const { answers, retention } = keysOf()
+    return answersIn(answers)?.outcomeOf(sent, retention, extendsCall) ?? refusal
   }
 
   /** Makes the checks that need no actor, and returns the decoded call. */
@@ -183,16 +190,19 @@ export class Admission {
     method: CalledMethod,
     sent: SentCall,
     actor: object | undefined,
-    answers: StoredAnswers,
+    keys: ActorKeys | undefined,
     origin: CallOrigin,
   ): Refusal | Uint8Array | undefined {
     const isFrozen = actor instanceof FrozenActor
     const { supportsKeys } = this.#options
-    if (!Array.isArray(sent) && supportsKeys && (!isFrozen || method.rules.answersEveryRepetition)) {
-      const outcome = answersWith(sent.key, answers)?.outcomeOf(sent, origin.nowMs, (digest) =>
+    if (!Array.isArray(sent) && keys && supportsKeys && (!isFrozen || method.rules.answersEveryRepetition)) {
+      const answers = answersIn(keys.answers)
+      const outcome = answers?.outcomeOf(sent, keys.retention, (digest) =>
         this.#addsOnlyDefaults(method, sent.args, digest),
       )
       if (outcome !== undefined) return outcome
+      if (!isFrozen && answers?.isFull(keys.retention) === true)
+        return new Refusal(...backloggedRefusalFor(origin.caller, KEYS_FULL))
     }
     if (isFrozen) {
       const isErased = method.rules.keepsValues && actor.error === undefined
@@ -303,6 +313,9 @@ class SchemaSite implements UserCodeSite {
 
 const ERASED =
   "an earlier version of Lockstep has erased this actor, and `lockstep rescue` may rebuild it. The cause was"
+
+const KEYS_FULL =
+  "the actor's idempotency keys fill their budget, and none has outlived the class's `idempotencyPeriod`. Call again once some have expired, or shorten the period or the results"
 
 const NO_KEYS =
   "idempotency keys are not supported in this mode, because several replicas may execute commands concurrently. Omit the key"

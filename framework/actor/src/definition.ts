@@ -5,6 +5,9 @@ import {
   Unsupported,
   LEGACY_FORM,
   requireFreeStack,
+  PAGE_TYPE,
+  tablesIn,
+  type ValueClasses,
   type ValueForm,
 } from "@lockstep/core"
 import type { ActorClass, ActorDefinition, ActorMethod, InheritableOption } from "./actor-class.ts"
@@ -76,7 +79,8 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     throw new DefinitionError({ actorClass: actorClass.name, problem, remedy })
   }
   const options = readOptions(actorClass)
-  const values = readValueClasses(options.name, options.values, fail)
+  const hasTables = readTables(actorClass, options)
+  const values = readValueClasses(options.name, options.values, hasTables ? "stored" : "refused", fail)
   const { members, helpers } = readMethods(actorClass, options, values.wire)
   const definition: ActorDefinition = Object.freeze({
     type: options.name,
@@ -86,6 +90,8 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     actorClass,
     migrations: readMigrations(options.migrations, options.version, fail),
     values,
+    hasTables,
+    idempotencyPeriodMs: readIdempotencyPeriod(options, fail),
     onError: options.onError ?? "keep",
     idempotencyKeys: options.idempotencyKeys ?? "per-caller",
     ...readMessaging(actorClass, options),
@@ -193,6 +199,40 @@ function readOptions(actorClass: ActorClass): ReplicatedOptions {
   return { ...options, mode }
 }
 
+/** Returns whether the constructor creates a table. */
+function readTables(actorClass: ActorClass, { mode }: ReplicatedOptions): boolean {
+  const [member] = tablesIn(newActor(actorClass))[0] ?? []
+  if (member !== undefined && crdtAdapterOf(mode) !== undefined)
+    failMember(
+      actorClass,
+      member,
+      `the field is a Table, whose concurrent writes the ${mode.kind} mode cannot merge`,
+      "Use an ORMap with conflicts: crdt(), or choose stateMachine or primaryBackup",
+    )
+  return member !== undefined
+}
+
+function readIdempotencyPeriod(
+  { idempotencyPeriod, mode }: ReplicatedOptions,
+  fail: (problem: string, remedy: string) => never,
+): number | undefined {
+  if (idempotencyPeriod === undefined) return undefined
+  if (crdtAdapterOf(mode) !== undefined)
+    fail(
+      `the ${mode.kind} mode has no idempotency keys`,
+      "Remove idempotencyPeriod, or choose stateMachine or primaryBackup",
+    )
+  const periodMs = millisecondsOf(idempotencyPeriod) ?? 0
+  if (periodMs < 1000 || periodMs > IDEMPOTENCY_DAYS_MAX * 86_400_000)
+    fail(
+      `idempotencyPeriod must be a duration from 1 second to ${IDEMPOTENCY_DAYS_MAX} days, got ${JSON.stringify(idempotencyPeriod)}`,
+      `Use ${DURATION_HINT}`,
+    )
+  return Math.ceil(periodMs)
+}
+
+const IDEMPOTENCY_DAYS_MAX = 3660
+
 function readMessaging(
   actorClass: ActorClass,
   { name, mode, messaging = false, expiresAfter }: ReplicatedOptions,
@@ -200,7 +240,7 @@ function readMessaging(
   const fail = (problem: string, remedy: string): never => {
     throw new DefinitionError({ actorClass: actorClass.name, problem, remedy })
   }
-  if (name === OUTBOX_CLASS.type)
+  if (name === OUTBOX_CLASS.type || name === PAGE_TYPE)
     fail(`the name "${name}" belongs to a built-in class`, "Choose another name")
   if (typeof messaging !== "boolean")
     fail(`${JSON.stringify(messaging)} is not a valid value for messaging`, "Use true or false")
@@ -454,7 +494,7 @@ export function checkFieldsArePlainData({ actorClass, values }: ActorDefinition)
   const fail = (problem: string, remedy: string, cause?: unknown): never => {
     throw new DefinitionError({ actorClass: actorClass.name, problem, remedy, cause })
   }
-  const instance = newActor(actorClass)
+  const instance = newActor(actorClass, values)
   if (!Object.isExtensible(instance))
     fail(
       "instances of the class are frozen or sealed",
@@ -463,7 +503,7 @@ export function checkFieldsArePlainData({ actorClass, values }: ActorDefinition)
   try {
     const visited = new Set<object>()
     const state = encodeState(instance, values.wire, { visited })
-    const second = newActor(actorClass)
+    const second = newActor(actorClass, values)
     if (!state.equals(encodeState(second, values.wire)))
       fail(
         "two new instances of the class have different initial state, but every replica must construct the same state",
@@ -479,16 +519,16 @@ export function checkFieldsArePlainData({ actorClass, values }: ActorDefinition)
     if (!(cause instanceof Unsupported)) throw cause
     fail(
       `${cause.path} ${cause.reason}`,
-      "A field may hold primitives, plain objects, arrays, Map, Set, Date, Uint8Array, Buffer and the classes in `values`",
+      "A field may hold primitives, plain objects, arrays, Map, Set, Date, Uint8Array, Buffer and the classes in `values`, or be a Table",
       cause,
     )
   }
 }
 
 /** Constructs an instance of the class. Throws {@link DefinitionError} if the constructor throws. */
-export function newActor(actorClass: ActorClass): object {
+export function newActor(actorClass: ActorClass, values?: ValueClasses): object {
   try {
-    return constructActor({ type: actorClass.name, actorClass })
+    return constructActor({ type: actorClass.name, actorClass, ...(values && { values }) })
   } catch (cause) {
     requireFreeStack() // `context.send()` may be the first to use a class
     throw new DefinitionError({

@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter } from "@lockstep/core"
-import { IdempotencyCache } from "./idempotency.ts"
+import { IdempotencyCache, type KeyRetention } from "./idempotency-cache.ts"
 
 /** Stands in for the row of a deleted actor in a list of changes. Test with {@link isDeletedRow}. */
 export const DELETED_ROW: Uint8Array = new Uint8Array(0)
@@ -22,8 +22,11 @@ const EXPIRY_STEP_MS = 60_000
  * Returns what remains of a deleted actor: a tombstone, or {@link DELETED_ROW} if it has no idempotency keys.
  * Removes the expired keys from `answers`.
  */
-export function rowOfDeletedActor(answers: IdempotencyCache | undefined, nowMs: number): Uint8Array {
-  const expiresMs = answers?.removeExpired(nowMs)
+export function rowOfDeletedActor(
+  answers: IdempotencyCache | undefined,
+  retention: KeyRetention,
+): Uint8Array {
+  const expiresMs = answers?.removeExpired(retention)
   if (answers === undefined || expiresMs === undefined) return DELETED_ROW
   const writer = new ByteWriter(256)
   writer.raw(TOMBSTONE_PREFIX)

@@ -20,6 +20,8 @@ export interface ExecutionRules extends SiteRules {
   readonly ownsKeys: boolean
   /** Whether an idempotency key is remembered whenever its command's changes are kept. */
   readonly remembersKeptChanges: boolean
+  /** Whether the idempotency keys that no longer fit into the actor's row move to its pages. If not, they are forgotten. */
+  readonly archivesKeys: boolean
   /** Whether a call repeats one with the same idempotency key that differs only by arguments with their defaults. */
   readonly repeatsWithDefaults: boolean
   /** Whether a full backlog also refuses the repetition of an executed command. */
@@ -49,10 +51,11 @@ export interface ExecutionRules extends SiteRules {
 /** Returns the rules of a call at an entry of version `semantics`. Messages have never run under version 2. */
 export function executionRulesOf(
   semantics: number,
-  { mayBeLegacy, values }: ActorDefinition,
+  { mayBeLegacy, values, hasTables, idempotencyPeriodMs }: ActorDefinition,
   message: ReceivedMessage | undefined,
 ): ExecutionRules {
-  if (values.isDeclared) return CURRENT_RULES // earlier versions do not have the option
+  // Earlier versions have none of these.
+  if (values.isDeclared || hasTables || idempotencyPeriodMs !== undefined) return CURRENT_RULES
   if (semantics <= LEGACY_SEMANTICS_VERSION && mayBeLegacy && message === undefined) return RULES_2
   if (semantics <= 3) return RULES_3
   return semantics === 4 ? RULES_4 : CURRENT_RULES
@@ -82,6 +85,7 @@ const RULES_2: ExecutionRules = {
   guardsTemporal: false,
   comparesErrorCodes: false,
   remembersKeptChanges: false,
+  archivesKeys: false,
   answersEveryRepetition: false,
   repeatsWithDefaults: false,
   backlogRefusesRepetitions: true,
@@ -105,6 +109,7 @@ const RULES_3: ExecutionRules = {
   guardsTemporal: false,
   comparesErrorCodes: false,
   remembersKeptChanges: true,
+  archivesKeys: false,
   answersEveryRepetition: false,
   repeatsWithDefaults: false,
   backlogRefusesRepetitions: true,
@@ -134,6 +139,7 @@ const RULES_4: ExecutionRules = {
 export const CURRENT_RULES: ExecutionRules = {
   ...RULES_4,
   keepsValues: true,
+  archivesKeys: true,
   answersEveryRepetition: true,
   readsDeclarations: true,
   bindsContext: true,

@@ -53,6 +53,10 @@ export interface ExecutionRequest {
   readonly ownership?: Ownership | undefined
   /** Finds the existing actors of a class. Without it, calls to `KEYS_METHOD` are refused as unknown. */
   readonly keysOf?: ((type: string) => BucketKeys) | undefined
+  /** Reads a row that holds a page of one of `actors`, as of their rows. If it throws, the execution has a `failure`. */
+  readonly readRow?: ((id: string) => Uint8Array | undefined) | undefined
+  /** True if the replica keeps all pages in memory. */
+  readonly lacksDisk?: boolean | undefined
 }
 
 export interface ActorToExecute {
@@ -92,11 +96,23 @@ export interface ExecutionResult {
    * Outside CRDT modes, a deleted actor yields `DELETED_ROW`, or a tombstone if it has idempotency keys.
    */
   readonly rows: ReadonlyArray<Uint8Array | undefined>
+  /** The changed pages of those actors, which must be stored together with `rows`. */
+  readonly pages?: ReadonlyArray<ChangedPage> | undefined
+  /** Set if a page could not be read. The result then has neither outcomes nor changes. */
+  readonly failure?: { readonly error: unknown } | undefined
   /**
    * The actions of each command, by its index. An element is undefined if the command's changes were not kept,
    * and for a query. Present only if the request has `routes`.
    */
   readonly actions?: ReadonlyArray<ReadonlyArray<Action> | undefined> | undefined
+}
+
+/** The row of a page. `DELETED_ROW` removes it. */
+export interface ChangedPage {
+  readonly type: string
+  readonly key: string
+  readonly id: string
+  readonly bytes: Uint8Array
 }
 
 export interface ExecutorOptions {

@@ -1,13 +1,15 @@
 import { backloggedRefusalFor, ByteReader, type RefusalReason, sliceOf, Unsupported } from "@lockstep/core"
 import { NO_ACTIONS } from "./action-context.ts"
-import type { ActorMethod } from "./actor-class.ts"
-import { isKeptOverBacklog, Refusal, screenCall } from "./admission.ts"
+import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
+import { ActorPages } from "./actor-pages.ts"
+import { StagedPages } from "./staged-pages.ts"
+import { type ActorKeys, isKeptOverBacklog, Refusal, screenCall } from "./admission.ts"
 import type { ActorToExecute, CommandToExecute, ExecutionRequest } from "./execution.ts"
 import { CURRENT_RULES } from "./execution-rules.ts"
 import type { Job, JobActor } from "./executor-job.ts"
 import { argumentsOf, idempotencyKeyIn, type IdempotentCall } from "./idempotency.ts"
 import { answerKeysCall, KEYS_METHOD } from "./key-listing.ts"
-import type { LoadedActor } from "./loaded-actor.ts"
+import { keyRetentionAt, type LoadedActor } from "./loaded-actor.ts"
 import { outlet } from "./logger.ts"
 import type { Action } from "./messaging.ts"
 import { findMethod } from "./method-lookup.ts"
@@ -35,7 +37,7 @@ export interface AdmittedCommand {
 export function admitCommand(job: Job, index: number, actor: JobActor): AdmittedCommand | undefined {
   const { execution, outcomes } = job
   const { options, admission } = job.parts
-  const { callers, clock } = options
+  const { callers } = options
   const loaded = actor._tag === "Loaded" ? actor : undefined
   const command = execution.commands[index] as CommandToExecute // the caller checked the index
   const refuse = (reason: RefusalReason, detail: string): undefined => {
@@ -57,15 +59,20 @@ export function admitCommand(job: Job, index: number, actor: JobActor): Admitted
     ownership,
     gate: actor._tag === "Quarantined" ? actor.gate : options.gate,
   })
-  const stored = loaded === undefined || loaded.instance instanceof FrozenActor ? row : loaded.answers
-  // Only the lookup of a key reads the time, and most actors have no keys.
-  const nowMs = stored === undefined ? 0 : clock()
+  const keysOf = (definition: ActorDefinition): ActorKeys => {
+    const pages = loaded?.pages ?? new ActorPages(new StagedPages(job.pageSource), type, key)
+    return {
+      answers: loaded === undefined || loaded.instance instanceof FrozenActor ? row : loaded.answers,
+      retention: keyRetentionAt(options, execution, definition, pages),
+    }
+  }
   if (screened !== undefined) {
     const definition = options.definitions.get(type)
     const member = definition && findMethod(definition, command.member, message)
     const method = definition && member && { definition, member, rules: CURRENT_RULES }
-    const [args, origin] = [sliceOf(command.args), { caller, message, nowMs }]
-    const answer = method && admission.answerRefused(screened, method, args, origin, () => stored)
+    const [args, origin] = [sliceOf(command.args), { caller, message }]
+    const answer =
+      method && admission.answerRefused(screened, method, args, origin, () => keysOf(method.definition))
     return writeAnswer(job, index, loaded, answer ?? screened)
   }
   if (loaded === undefined) return refuse("UnknownActor", `this group hosts no ${type}/${command.member}`)
@@ -86,11 +93,11 @@ export function admitCommand(job: Job, index: number, actor: JobActor): Admitted
   const method = { definition, member, rules: CURRENT_RULES }
   const backlog = execution.overloads?.get(definition.type)
   const recurringTimers = backlog === undefined ? undefined : execution.recurringTimersOf?.(loaded.target)
-  const origin = { caller, message, nowMs, backlog, recurringTimers }
+  const origin = { caller, message, backlog, recurringTimers }
   const sent = admission.read(method, new ByteReader(command.args), origin)
   if (sent instanceof Refusal) return refuse(sent.reason, sent.detail)
   const keyed = Array.isArray(sent) ? undefined : sent
-  const answer = admission.decide(method, sent, loaded.instance, stored, origin)
+  const answer = admission.decide(method, sent, loaded.instance, keyed && keysOf(definition), origin)
   if (answer !== undefined) return writeAnswer(job, index, loaded, answer)
   const restore = savepointFor(job, loaded, member, backlog)
   if (restore instanceof Unsupported) return refuse("StateUnsupported", restore.message)
@@ -122,6 +129,7 @@ function answerOperator(job: Job, index: number, loaded: LoadedActor): void {
   const { args } = execution.commands[index] as CommandToExecute // the caller checked the index
   const exists = state !== undefined || loaded.row !== undefined || loaded.isWritten
   const call = { args: new ByteReader(args), client: execution.client, callers, form: loaded.form }
+  if (definition.hasTables) loaded.pages.bind(loaded.instance)
   const answer = answerOperatorCall(definition, call, () => (exists ? loaded.instance : undefined))
   if (answer instanceof Refusal) return outcomes.refused(answer.reason, answer.detail)
   const { result, write } = answer

@@ -1,11 +1,19 @@
 import type { ActorMethod } from "./actor-class.ts"
 import { type Admission, Refusal } from "./admission.ts"
-import type { ActorToExecute, CommandToExecute, ExecutionRequest, ExecutionResult } from "./execution.ts"
+import type {
+  ActorToExecute,
+  ChangedPage,
+  CommandToExecute,
+  ExecutionRequest,
+  ExecutionResult,
+} from "./execution.ts"
 import { type ActorSurroundings, LoadedActor } from "./loaded-actor.ts"
 import type { Action } from "./messaging.ts"
 import type { OutcomeBuffer } from "./outcome-buffer.ts"
 import type { CallGate } from "./quarantine.ts"
 import { needsMigration } from "./row.ts"
+import type { PageSource } from "./page-source.ts"
+import { pageSourceOf } from "./staged-pages.ts"
 import { Savepoints } from "./savepoints.ts"
 import { CALLS_PER_HEAP_CHECK } from "./working-set.ts"
 
@@ -40,6 +48,7 @@ export class Job {
   readonly actors: Array<JobActor>
   readonly outcomes: OutcomeBuffer
   readonly savepoints: Savepoints
+  readonly pageSource: PageSource
   next = 0
   /** True once a command has failed while its code goes on. The remaining ones must not share its actor. */
   isInterrupted = false
@@ -49,7 +58,8 @@ export class Job {
   #repeats: Array<number> | undefined
   readonly #actions: Array<ReadonlyArray<Action> | undefined> | undefined
   readonly #rows: Array<Uint8Array | undefined>
-  /** The size of the rows of the actors that are finished. */
+  #pages: ReadonlyArray<ChangedPage> | undefined
+  /** The size of the rows of the actors that are finished, and of all changed pages. */
   #rowBytes = 0
 
   constructor(parts: ExecutorParts, execution: ExecutionRequest, outcomes: OutcomeBuffer) {
@@ -58,6 +68,7 @@ export class Job {
     this.actors = execution.actors.map(() => POSTPONED)
     this.outcomes = outcomes
     this.savepoints = new Savepoints(parts.options.state, execution.writer)
+    this.pageSource = pageSourceOf(execution.readRow)
     this.#actions = execution.routes && []
     this.#rows = execution.actors.map(() => undefined)
     this.#loadAll()
@@ -80,6 +91,8 @@ export class Job {
     const { execution, next } = this
     if (!this.hasRemaining || this.outcomes.length >= execution.room || this.savepoints.isFull) return false
     const actor = next === 0 ? undefined : execution.commands[next - 1]?.actor
+    const last = actor === undefined ? undefined : this.actors[actor]
+    if (last?._tag === "Loaded") this.#rowBytes += last.takePageBytes()
     if (actor !== undefined) this.#finishActor(actor, next)
     return this.#rowBytes < BATCH_ROW_BYTES_MAX && !this.#isCrowdedAt(next)
   }
@@ -117,6 +130,7 @@ export class Job {
       token: execution.token,
       outcomes: outcomes.take(),
       rows: this.#rows,
+      pages: this.#pages,
       ...(actions && { actions }),
     }
   }
@@ -145,7 +159,7 @@ export class Job {
       (definition && needsMigration(definition, row) ? gate?.admit(type, key, "migrations") : undefined)
     if (detail !== undefined) return { _tag: "Quarantined", gate: { admit: () => detail } }
     if (definition === undefined) return { _tag: "UnknownClass" }
-    return new LoadedActor(this.parts, this.execution, target, definition)
+    return new LoadedActor(this.parts, this, target, definition)
   }
 
   /** Whether the batch must end before this command, because its actors would fill the heap. */
@@ -165,6 +179,8 @@ export class Job {
     }
     this.#rows[index] = row
     this.#rowBytes += row?.length ?? 0
+    const pages = row && actor.changedPages
+    if (pages !== undefined && pages.length > 0) this.#pages = this.#pages?.concat(pages) ?? pages
   }
 
   /** Replaces a command's outcome with a refusal, and discards its actions. */

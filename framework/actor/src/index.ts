@@ -217,3 +217,4 @@ export {
   SKIPPED_DETAIL,
 } from "./quarantine.ts"
 export { VALUES_METHOD } from "./values.ts"
+export { pagesOfTombstone } from "./staged-pages.ts"

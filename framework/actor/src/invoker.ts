@@ -5,9 +5,12 @@ import {
   readerOf,
   isStackOverflow,
   copyState,
+  tableRefusalIn,
   type ValueForm,
 } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
+import type { ActorPages } from "./actor-pages.ts"
+import { undoneDetailOf } from "./kept-state.ts"
 import { readArguments, needsContextArgument } from "./argument-bytes.ts"
 import type { ActorKeyAndArguments } from "./call.ts"
 import { CommandContext, commandIdentityOf, type CommandPosition } from "./context.ts"
@@ -50,8 +53,13 @@ export interface UncaughtError {
 export class ActorMethodInvoker {
   /** The actions of the last run. */
   actions: ReadonlyArray<Action> = NO_ACTIONS
-  /** Whether the last run ended in a stack overflow that its rules undo. Its changes differ between replicas. */
-  hasOverflowed = false
+  /**
+   * Whether the last run must be undone whatever `onError` says: a table has refused its write, or it has ended in a
+   * stack overflow, whose changes differ between replicas.
+   */
+  mustUndo = false
+  /** The pages for the tables of the actor whose call is running, and of its copies. */
+  pages: ActorPages | undefined = undefined
   readonly #admission: Admission
   readonly #context: CommandContext
   readonly #site: MethodSite
@@ -72,7 +80,7 @@ export class ActorMethodInvoker {
     position: CommandPosition,
   ): void {
     const start = writer.length
-    this.hasOverflowed = false
+    this.mustUndo = false
     this.#call(writer, method, resident, args, position)
     const size = writer.length - start
     if (size <= RESULT_BYTES_MAX) return
@@ -120,8 +128,11 @@ export class ActorMethodInvoker {
     position: CommandPosition,
     error: unknown,
   ): void {
-    this.hasOverflowed = method.rules.undoesOverflows && isStackOverflow(error)
     const { definition, member, rules } = method
+    const refused = definition.hasTables ? tableRefusalIn(error) : undefined
+    this.mustUndo = refused !== undefined || (rules.undoesOverflows && isStackOverflow(error))
+    if (refused !== undefined)
+      return writeRefusedOutcome(writer, "StateUnsupported", undoneDetailOf({ message: refused }))
     // Getters and proxies in an error are user code too. The error may be a constructor's, which has no context.
     const site: UserCodeSite = {
       kind: kindOfCall(member, position.message),
@@ -131,7 +142,7 @@ export class ActorMethodInvoker {
       key,
       member: member.name,
     }
-    const thrown = this.hasOverflowed ? new RangeError() : error
+    const thrown = this.mustUndo ? new RangeError() : error
     const kind = runUserCode(site, () => writeOutcomeForError(writer, thrown, rules, member.form))
     if (kind === "uncaught") this.#reportError(method, key, position, error)
     else if (UserCodeFailure.is(kind) && isStackOverflow(kind.error))
@@ -162,6 +173,7 @@ export class ActorMethodInvoker {
     position: CommandPosition,
   ): void {
     const { member } = method
+    this.pages?.bind(resident.actor)
     this.#context.begin(position, resident, method)
     if (needsContextArgument(member, args) || (!method.rules.validatesArguments && member.args !== undefined))
       args.push(CommandContext.argumentOf(this.#context))
@@ -245,6 +257,10 @@ class MethodSite implements UserCodeSite {
 
   get rules(): UserCodeSite["rules"] {
     return CommandContext.scopeOf(this.#context).rules
+  }
+
+  get values(): UserCodeSite["values"] {
+    return CommandContext.scopeOf(this.#context).definition.values
   }
 
   get kind(): UserCodeKind {

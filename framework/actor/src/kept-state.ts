@@ -1,5 +1,7 @@
-import { checkState, type LargeFieldMarks, Unsupported } from "@lockstep/core"
+import { checkState, type LargeFieldMarks, Unsupported, type ValueClasses } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
+import { type ActorPages, findStrayTable, treesOf } from "./actor-pages.ts"
+import { encodedStateOf } from "./row.ts"
 
 // Replicas vote on the texts in this file. Change them only with `SEMANTICS_VERSION`.
 
@@ -8,18 +10,28 @@ import type { ActorDefinition } from "./actor-class.ts"
  * call, or `"copy"` if a copy must replace the actor.
  */
 export function checkKeptState(
-  { values }: ActorDefinition,
+  { values, hasTables }: ActorDefinition,
   actor: object,
   prototype: unknown,
   marks: LargeFieldMarks,
+  pages: ActorPages | undefined,
 ): Unsupported | "copy" | undefined {
-  if (Object.getPrototypeOf(actor) === prototype) return checkState(actor, values, marks)
+  if (Object.getPrototypeOf(actor) === prototype)
+    return (hasTables && pages && checkTables(actor, values, pages)) || checkState(actor, values, marks)
   return new Unsupported(
     "state",
     "has another prototype, as after an assignment to the key __proto__: keep callers' keys in a Map",
   )
 }
 
-export function undoneDetailOf({ message }: Unsupported): string {
+function checkTables(actor: object, { wire }: ValueClasses, { trees }: ActorPages): Unsupported | undefined {
+  const stray = findStrayTable(actor, trees)
+  if (stray !== undefined || trees.length === 0 || treesOf(actor).length === trees.length) return stray
+  // The pages of a table that has left its field will be deleted, so it must not hide in a large one.
+  const state = encodedStateOf(actor, wire)
+  return state instanceof Unsupported ? state : undefined
+}
+
+export function undoneDetailOf({ message }: { readonly message: string }): string {
   return `the command was undone: ${message}`
 }

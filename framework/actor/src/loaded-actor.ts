@@ -1,6 +1,8 @@
 import {
   backloggedRefusalFor,
+  asOwnWork,
   invariant,
+  type PageTree,
   Unsupported,
   copyState,
   type LargeFieldMarks,
@@ -15,8 +17,14 @@ import { decodeActorAddingMissingFields } from "./added-fields.ts"
 import { Refusal } from "./admission.ts"
 import type { CrdtAdapter } from "./crdt-adapter.ts"
 import { answersInTombstone, isDeletedRow, isTombstone, rowOfDeletedActor } from "./deletion.ts"
-import type { ActorToExecute, ExecutionRequest, ExecutorOptions } from "./execution.ts"
-import { IdempotencyCache, type IdempotentCall } from "./idempotency.ts"
+import type { ActorToExecute, ChangedPage, ExecutionRequest, ExecutorOptions } from "./execution.ts"
+import type { IdempotentCall } from "./idempotency.ts"
+import { IdempotencyCache, type KeyRetention, keyRetentionOf } from "./idempotency-cache.ts"
+import { ActorPages, findStrayTable, NO_TREES } from "./actor-pages.ts"
+import { outlet } from "./logger.ts"
+import type { PageSource } from "./page-source.ts"
+import { StagedPages } from "./staged-pages.ts"
+import { answersIn } from "./stored-answers.ts"
 import type { Action } from "./messaging.ts"
 import { WrongBuild } from "./migration.ts"
 import { STATE_METHOD } from "./operator-call.ts"
@@ -27,7 +35,10 @@ import {
   encodeActorRow,
   encodedStateOf,
   FrozenActor,
+  needsMigration,
   hasState,
+  treesInRow,
+  treesOfActor,
 } from "./row.ts"
 import type { RestoreActor, Savepoints } from "./savepoints.ts"
 import {
@@ -76,6 +87,10 @@ export class LoadedActor implements LargeFieldMarks {
   firstAsync: number | undefined
   readonly #around: ActorSurroundings
   readonly #execution: ExecutionRequest
+  readonly #source: PageSource
+  /** The trees that the stored row points to. */
+  #trees: ReadonlyArray<PageTree> = NO_TREES
+  #open: { readonly staged: StagedPages; readonly pages: ActorPages } | undefined
   #phase: Phase = "unused"
   #instance: object
   /** False if the instance differs from its new row, and so must not be cached. */
@@ -94,10 +109,11 @@ export class LoadedActor implements LargeFieldMarks {
 
   constructor(
     around: ActorSurroundings,
-    execution: ExecutionRequest,
+    { execution, pageSource }: { readonly execution: ExecutionRequest; readonly pageSource: PageSource },
     target: ActorToExecute,
     definition: ActorDefinition,
   ) {
+    this.#source = pageSource
     this.#around = around
     this.#execution = execution
     this.target = target
@@ -118,6 +134,26 @@ export class LoadedActor implements LargeFieldMarks {
 
   get answers(): IdempotencyCache | undefined {
     return this.#answers
+  }
+
+  get pages(): ActorPages {
+    if (this.#open !== undefined) return this.#open.pages
+    const staged = new StagedPages(this.#source)
+    const pages = new ActorPages(staged, this.target.type, this.target.key, this.#trees)
+    this.#open = { staged, pages }
+    return pages
+  }
+
+  /** The pages that must be stored with the row that `finish` has returned. */
+  get changedPages(): ReadonlyArray<ChangedPage> {
+    return this.#open?.staged.changes ?? NO_PAGES
+  }
+
+  /** Returns about how many bytes of pages the calls have added to the batch's record since the last call. */
+  takePageBytes(): number {
+    const bytes = this.#open?.pages.bytes ?? 0
+    if (bytes > 0) this.pages.bytes = 0
+    return bytes
   }
 
   /** Whether the batch has produced state to store. Queries and refused calls do not, so they never create an actor. */
@@ -147,7 +183,7 @@ export class LoadedActor implements LargeFieldMarks {
   check(prototype: unknown): Unsupported | undefined {
     if (this.#around.options.state !== undefined && Object.getPrototypeOf(this.#instance) === prototype)
       return undefined
-    const problem = checkKeptState(this.definition, this.#instance, prototype, this)
+    const problem = checkKeptState(this.definition, this.#instance, prototype, this, this.#open?.pages)
     if (problem !== "copy") return problem
     const state = encodedStateOf(this.#instance, this.definition.values.wire)
     if (state instanceof Unsupported) return state
@@ -180,12 +216,23 @@ export class LoadedActor implements LargeFieldMarks {
 
   /** Stores an outcome under its idempotency key, even if the call has been undone. */
   keepAnswer(keyed: IdempotentCall, outcome: Uint8Array): void {
-    ;(this.#answers ??= new IdempotencyCache()).add(keyed, outcome, this.#around.options.clock())
+    const keptMs = (this.#answers ??= new IdempotencyCache()).add(keyed, outcome, this.#retention)
     ;(this.#answered ??= new Set()).add(keyed.key)
+    const { type, key } = this.target
+    if (keptMs !== undefined)
+      outlet.report(() => this.#around.options.observer?.evictedKeys?.({ type, key }, keptMs))
+  }
+
+  get #retention(): KeyRetention {
+    return keyRetentionAt(this.#around.options, this.#execution, this.definition, this.pages)
   }
 
   /** Installs the state that an operator has written. */
   overwrite(instance: object): void {
+    if (this.#instance instanceof FrozenActor && this.#row !== undefined) {
+      this.#answers = answersIn(this.#row)
+      this.pages.trees = treesInRow(this.#row)
+    }
     this.#instance = instance
     this.keepCommand(STATE_METHOD, [])
   }
@@ -202,13 +249,15 @@ export class LoadedActor implements LargeFieldMarks {
   reload(): void {
     this.#enter("unused")
     this.#isDeleted = false
-    this.#answers = this.#answered = undefined
+    this.#open?.pages.close()
+    this.#answers = this.#answered = this.#open = undefined
     this.#instance = this.#load()
   }
 
   /** Returns the actor's new row, undefined if there is nothing to store, or the reason to discard its changes. */
   finish(): Uint8Array | Refusal | undefined {
     const row = this.#isDeleted ? this.#finishDeleted() : this.#finishLive()
+    this.#open?.pages.close()
     this.#enter("finished")
     return row
   }
@@ -233,6 +282,7 @@ export class LoadedActor implements LargeFieldMarks {
     if (cached !== undefined && left !== undefined && isSame(left, row)) {
       this.#answers = cached.answers
       this.#fields = cached.fields
+      this.#trees = cached.trees
       return cached.instance
     }
     if (isTombstone(row)) {
@@ -245,6 +295,8 @@ export class LoadedActor implements LargeFieldMarks {
       const decoded = decodeActorAddingMissingFields(definition, row)
       this.#answers = decoded.answers
       this.#row = decoded.row
+      if (needsMigration(definition, row)) this.#trees = treesInRow(row)
+      else if (definition.hasTables) this.#trees = treesOfActor(decoded.actor)
       return decoded.actor
     } catch (error) {
       return frozenBy(error)
@@ -254,7 +306,8 @@ export class LoadedActor implements LargeFieldMarks {
   #finishDeleted(): Uint8Array | Refusal | undefined {
     const { kind, client, outdated = [] } = this.#execution
     if (kind !== "command" || !this.isWritten) return undefined
-    const next = rowOfDeletedActor(this.#answers, this.#around.options.clock())
+    this.#settle(undefined)
+    const next = rowOfDeletedActor(this.#answers, this.#retention)
     if (isDeletedRow(next) && this.target.row === undefined) return undefined
     if (outdated.length === 0) return next
     const detail = `an actor can be deleted only once every replica runs a version of Lockstep that supports deletion, so the changes to this actor were rolled back. Upgrade ${outdated.join(", ")}`
@@ -266,7 +319,9 @@ export class LoadedActor implements LargeFieldMarks {
     const { state } = this.#around.options
     const { row, isWritten } = this
     const hasRun = this.#phase !== "unused"
-    const next = row !== undefined && !hasRun && !isWritten ? row : this.#encode()
+    const isCommand = this.#execution.kind === "command" && isWritten
+    const stray = isCommand ? this.#settle(this.#instance) : undefined
+    const next = stray ?? (row !== undefined && !hasRun && !isWritten ? row : this.#encode())
     if (next instanceof Unsupported) {
       const remedy =
         this.form === LEGACY_FORM && state === undefined
@@ -280,7 +335,6 @@ export class LoadedActor implements LargeFieldMarks {
     if (next === undefined) return undefined
     const isChanged = state !== undefined || row === undefined || !isSame(row, next)
     const existed = state !== undefined || (row !== undefined && isOfVersion(row, next))
-    const isCommand = this.#execution.kind === "command" && isWritten
     if (
       !isCommand &&
       hasRun &&
@@ -293,7 +347,16 @@ export class LoadedActor implements LargeFieldMarks {
       )
     if (state === undefined && this.firstAsync === undefined && this.#isExact)
       this.#cache(isChanged ? next : row, isChanged ? this.#renewedFields() : this.#fields)
-    return isChanged && isCommand ? next : undefined
+    return isCommand && (isChanged || this.changedPages.length > 0) ? next : undefined
+  }
+
+  /** A timer or a listener may have changed the fields since the last check. */
+  #settle(actor: object | undefined): Unsupported | undefined {
+    if (!this.definition.hasTables && this.#trees.length === 0 && this.#open === undefined) return undefined
+    const { pages } = this
+    const stray = actor && findStrayTable(actor, pages.trees)
+    if (stray === undefined) asOwnWork(() => pages.settle(actor))
+    return stray
   }
 
   #encode(): Uint8Array | Unsupported | undefined {
@@ -339,13 +402,28 @@ export class LoadedActor implements LargeFieldMarks {
   #cache(row: Uint8Array | undefined, fields: object | undefined): void {
     if (this.#around.options.cacheBytesMax === 0) return
     const { instance, answers } = this
-    const left = this.#cached ?? { row, instance, answers, fields }
+    const trees =
+      row === this.#row ? this.#trees : this.definition.hasTables ? treesOfActor(instance) : NO_TREES
+    const left = this.#cached ?? { row, instance, answers, fields, trees }
+    left.trees = trees
     left.row = row
     left.instance = instance
     left.answers = answers
     left.fields = fields
     this.#around.cache.set(this.target.id, left)
   }
+}
+
+const NO_PAGES: ReadonlyArray<ChangedPage> = []
+
+export function keyRetentionAt(
+  { clock }: ExecutorOptions,
+  { legacyReaders = [], lacksDisk }: ExecutionRequest,
+  definition: ActorDefinition,
+  pages: ActorPages,
+): KeyRetention {
+  const mayBeginArchive = legacyReaders.length === 0
+  return keyRetentionOf(definition, { nowMs: clock(), pages, mayBeginArchive, hasDisk: lacksDisk !== true })
 }
 
 /** Returns a new actor, or a `FrozenActor` if its constructor throws. */

@@ -2,10 +2,13 @@ import {
   type CanonicalValue,
   decodeState,
   encodeState,
+  tablesIn,
+  type PageTree,
   Unsupported,
   type ValueClasses,
   type ValueForm,
 } from "@lockstep/core"
+import { findStrayTable, treesOf } from "./actor-pages.ts"
 import { determinismGuard } from "./guard.ts"
 import { constructActor, runUserCode, SITE_RULES_5, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
 
@@ -124,6 +127,7 @@ export function migrate(
   let state = encodeMigrated(
     from.fields,
     form,
+    treesOf(from.fields),
     (problem, error) =>
       new MigrationFailed(`${versions.type}: a value class ${problem}`, from.version, error),
   )
@@ -137,6 +141,7 @@ export function migrate(
       kind: "migration",
       isDeterministic: true,
       rules: form.kind === "legacy" ? undefined : SITE_RULES_5,
+      values: versions.values,
       type: versions.type,
       key: undefined,
       member: undefined,
@@ -223,14 +228,22 @@ function runMigration(
   fail: Fail,
 ): Buffer | MigrationFailed {
   const fields = decodeState(state, form.values)
+  const trees = treesOf(fields)
+  // A small table refuses too, so that a test behaves like production.
+  for (const [, table] of tablesIn(fields)) table.binding = "sealed"
   const made = runUserCode(site, () => determinismGuard.silently(() => migration(fields)))
-  if (!UserCodeFailure.is(made)) return encodeMigrated(made, form, fail)
+  if (!UserCodeFailure.is(made)) return encodeMigrated(made, form, trees, fail)
   const { error, violation } = made
   if (violation === undefined) return fail(`threw ${nameOf(error)}`, error)
   return fail(`called ${violation.call}, which differs from replica to replica`, violation)
 }
 
-function encodeMigrated(made: unknown, form: ValueForm, fail: Fail): Buffer | MigrationFailed {
+function encodeMigrated(
+  made: unknown,
+  form: ValueForm,
+  trees: ReadonlyArray<PageTree>,
+  fail: Fail,
+): Buffer | MigrationFailed {
   try {
     if (made instanceof Promise) {
       void made.catch(() => undefined) // an unhandled rejection would crash
@@ -238,8 +251,11 @@ function encodeMigrated(made: unknown, form: ValueForm, fail: Fail): Buffer | Mi
     }
     if (typeof made !== "object" || made === null || Object.getPrototypeOf(made) !== Object.prototype)
       return fail("returned no plain object of fields")
+    const stray = form.kind === "legacy" ? undefined : findStrayTable(made, trees)
+    if (stray !== undefined) throw stray
     // A migration may return frozen fields, as Immer does.
-    return encodeState(Object.isExtensible(made) || form.kind === "legacy" ? made : { ...made }, form)
+    const fields = Object.isExtensible(made) || form.kind === "legacy" ? made : { ...made }
+    return encodeState(fields, form, { tables: "stored" })
   } catch (cause) {
     if (cause instanceof Unsupported) return fail(`returned what is no data: ${cause.message}`, cause)
     return fail("returned what cannot be read", cause) // a Proxy threw
@@ -265,6 +281,8 @@ function checkAndOrderFields(
   )
   if (hidden !== undefined)
     return fail(`kept the field ${hidden}, which would hide what its class has under that name`)
+  const [table] = (form.values.tables === "refused" && tablesIn(fields)[0]) || []
+  if (table !== undefined) return fail(`kept the Table ${table}, but the class's constructor creates none`)
   return encodeState(
     Object.fromEntries([...names, ...Object.keys(fields)].map((name) => [name, fields[name]])),
     form,

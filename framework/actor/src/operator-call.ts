@@ -18,7 +18,7 @@ import { type ActorDefinition, type ActorMethod, builtInMethod } from "./actor-c
 import { Refusal } from "./admission.ts"
 import { readArguments } from "./argument-bytes.ts"
 import { type CrdtAdapter, crdtAdapterOf } from "./crdt-adapter.ts"
-import type { IdempotencyCache } from "./idempotency.ts"
+import type { IdempotencyCache } from "./idempotency-cache.ts"
 import { migrate, MigrationFailed } from "./migration.ts"
 import { addRescuedPart, erasedRowOf, type RescueCall } from "./rescue.ts"
 import { actorFromFields, encodedStateOf, FrozenActor, hasState } from "./row.ts"

@@ -1,4 +1,11 @@
-import { type CanonicalValue, decode, encode, type ValueClasses } from "@lockstep/core"
+import {
+  type CanonicalValue,
+  copyOfTable,
+  decode,
+  encode,
+  tableSlotOf,
+  type ValueClasses,
+} from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import { isActorError } from "./outcome.ts"
 import { ignoreRejection, isThenable } from "./promise.ts"
@@ -151,7 +158,7 @@ class Membrane implements ProxyHandler<object> {
     return view
   }
 
-  /** Dates, bytes and values with #private fields would reject a proxy. Returns undefined for a container. */
+  /** Dates, bytes, tables and values with #private fields would reject a proxy. Returns undefined for a container. */
   #copyOfLeaf(original: object): object | undefined {
     switch (Object.getPrototypeOf(original)) {
       case Object.prototype:
@@ -172,6 +179,12 @@ class Membrane implements ProxyHandler<object> {
         return copy
       }
       default: {
+        const table = copyOfTable(original)
+        if (table !== undefined) {
+          const contents = tableSlotOf(table)?.contents
+          this.#checks.push(() => tableSlotOf(table)?.contents === contents)
+          return table
+        }
         if (!this.#values.has(Object.getPrototypeOf(original))) return this.#abort()
         const { wire } = this.#values
         const bytes = encode(original, "value", wire)

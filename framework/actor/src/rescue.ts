@@ -9,7 +9,7 @@ import {
 } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import { Refusal } from "./admission.ts"
-import { IdempotencyCache } from "./idempotency.ts"
+import { IdempotencyCache } from "./idempotency-cache.ts"
 import {
   type ActorDecodedFromRow,
   encodeActorRow,

@@ -5,6 +5,7 @@ import {
   shouldCacheOutcomeForIdempotency,
   withoutErrorMark,
   isStackOverflow,
+  tableRefusalIn,
   type ValueForm,
 } from "@lockstep/core"
 import { NO_ACTIONS } from "./action-context.ts"
@@ -107,6 +108,7 @@ class RunningCommand {
     const fields = this.#viewed
     const call = fields === undefined ? callMethod : () => this.#callOnView(fields)
     const site = this.#site
+    if (loaded.definition.hasTables) for (const one of [fields ?? {}, loaded.instance]) loaded.pages.bind(one)
     const { onStray } = this.#job.parts.options
     // A scope for each synchronous command would slow a batch down.
     const mayWait = this.#index === 0 || this.#mayReturnPromise
@@ -181,6 +183,11 @@ class RunningCommand {
     const { parts, execution, outcomes } = this.#job
     const { member, loaded, keyed } = this.#admitted
     this.#context?.end()
+    const refused = loaded.definition.hasTables ? tableRefusalIn(error) : undefined
+    if (refused !== undefined) {
+      outcomes.refused("StateUnsupported", undoneDetailOf({ message: refused }))
+      return this.#settle("void")
+    }
     const hasOverflowed = isStackOverflow(error)
     const thrown = hasOverflowed ? new RangeError() : error
     const kind = runUserCode(this.#site, writeThrown, outcomes, thrown, member.form)
@@ -190,27 +197,28 @@ class RunningCommand {
       const command = executedCommandOf(execution, this.#index, keyed)
       outlet.report(() => parts.options.observer?.threw?.(command, error, this.#observation))
     }
-    this.#settle(hasOverflowed ? "overflowed" : "ended")
+    this.#settle(hasOverflowed ? "void" : "ended")
   }
 
   /**
    * Finishes a command after its outcome has been written. Restores the actor's earlier state if the command
-   * failed and the class asks for rollback. Caches the outcome if the call has an idempotency key. Finally
+   * failed and the class asks for rollback, or if it is `"void"`: it has overflowed the stack, or a table has refused
+   * its write. Caches the outcome if the call has an idempotency key. Finally
    * ends the command's timing and tracing.
    */
-  #settle(how: "ended" | "overflowed"): void {
+  #settle(how: "ended" | "void"): void {
     const { parts, execution, outcomes } = this.#job
     const { command, member, loaded, keyed, restore } = this.#admitted
     const actions = this.#context?.takeActions() ?? NO_ACTIONS
-    const mayRollBack = (restore !== undefined || how === "overflowed") && member.kind === "command"
+    const mayRollBack = (restore !== undefined || how === "void") && member.kind === "command"
     const refusal = mayRollBack ? backlogRefusalAfter(execution, loaded.target, actions) : undefined
     const isUndone =
-      how === "overflowed" ||
+      how === "void" ||
       refusal !== undefined ||
       (mayRollBack && loaded.definition.onError === "rollback" && !isSuccessOutcome(outcomes.last))
     const problem = isUndone || this.#viewed !== undefined ? undefined : loaded.check(this.#prototype)
     if (problem !== undefined) outcomes.refuseLast("StateUnsupported", undoneDetailOf(problem))
-    if (problem !== undefined || how === "overflowed") parts.undone.add(member)
+    if (problem !== undefined || how === "void") parts.undone.add(member)
     if (isUndone || problem !== undefined) {
       if (restore === undefined) this.#job.reload(loaded, this.#index)
       else loaded.undo(restore)

@@ -1,6 +1,6 @@
-import { asBuffer, ByteReader, decodeState, encode, RESERVED_FIELD, ValueTag } from "@lockstep/core"
-import { answersInTombstone, isTombstone } from "./deletion.ts"
-import { IdempotencyCache } from "./idempotency.ts"
+import { ByteReader, decodeState, encode, RESERVED_FIELD, ValueTag } from "@lockstep/core"
+import { answersInTombstone, isDeletedRow, isTombstone } from "./deletion.ts"
+import { IdempotencyCache } from "./idempotency-cache.ts"
 import { erasureReasonOf } from "./row.ts"
 
 /** The idempotency cache of a usable actor in memory, or else the actor's row. */
@@ -9,12 +9,12 @@ export type StoredAnswers = IdempotencyCache | Uint8Array | undefined
 const FIELD_START = Buffer.concat([encode(RESERVED_FIELD), Buffer.of(ValueTag.Bytes)])
 
 /**
- * Returns the cache that may hold an idempotency key. Runs no constructor, migration or value class. Throws Malformed
+ * Returns an actor's idempotency cache, if it has one. Runs no constructor, migration or value class. Throws Malformed
  * if the row is damaged.
  */
-export function answersWith(key: string, stored: StoredAnswers): IdempotencyCache | undefined {
+export function answersIn(stored: StoredAnswers): IdempotencyCache | undefined {
   if (!(stored instanceof Uint8Array)) return stored
-  if (!asBuffer(stored).includes(key)) return undefined
+  if (isDeletedRow(stored)) return undefined
   if (isTombstone(stored)) return answersInTombstone(stored)
   if (erasureReasonOf(stored) !== undefined) return undefined
   const row = new ByteReader(stored)

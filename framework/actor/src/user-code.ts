@@ -1,4 +1,4 @@
-import { ownWork } from "@lockstep/core"
+import { ownWork, sharedTables, type ValueClasses, type ValueForm } from "@lockstep/core"
 import { type Ambient, determinismGuard, type Nondeterminism } from "./guard.ts"
 import {
   currentScope,
@@ -24,6 +24,8 @@ export interface UserCodeSite extends UserCode {
   readonly describe?: () => string
   /** The rules of deterministic code. Without them, it behaves as under the earliest rules. */
   readonly rules?: SiteRules | undefined
+  /** The value classes for the tables that the code creates. Default: all that the process has declared. */
+  readonly values?: ValueClasses | undefined
 }
 
 /** The rules that apply inside user code. Other copies of the framework read them too. */
@@ -103,13 +105,14 @@ export class UserCodeFailure {
  * Calls code that constructs an actor whose fields do not become replicated state, or not on every replica. The code
  * is not guarded, even inside a command, and its spans are suppressed. Rethrows its error.
  */
-export function runConstructor<Result>(type: string, construct: () => Result): Result {
+export function runConstructor<Result>(type: string, construct: () => Result, values?: ValueClasses): Result {
   const site = {
     kind: "constructor",
     isDeterministic: false,
     type,
     key: undefined,
     member: undefined,
+    values,
   } as const
   const result = runUserCode(site, () =>
     determinismGuard.suspended(() => determinismGuard.silently(construct)),
@@ -122,8 +125,9 @@ export function runConstructor<Result>(type: string, construct: () => Result): R
 export function constructActor(definition: {
   readonly type: string
   readonly actorClass: new () => object
+  readonly values?: ValueClasses
 }): object {
-  return runConstructor(definition.type, () => new definition.actorClass())
+  return runConstructor(definition.type, () => new definition.actorClass(), definition.values)
 }
 
 /** Whether reading the value may run user code, through a getter or a proxy. */
@@ -138,10 +142,11 @@ export class UnguardedMethodSite implements UserCodeSite {
   type = ""
   key = ""
   member = ""
+  values: ValueClasses | undefined = undefined
 
   of(
     type: string,
-    member: { readonly kind: UserCodeKind; readonly name: string },
+    member: { readonly kind: UserCodeKind; readonly name: string; readonly form: ValueForm },
     key: string,
     message: object | undefined,
   ): this {
@@ -149,6 +154,7 @@ export class UnguardedMethodSite implements UserCodeSite {
     this.type = type
     this.key = key
     this.member = member.name
+    this.values = member.form.values
     return this
   }
 }
@@ -193,6 +199,7 @@ const shared: SharedState = Reflect.get(globalThis, SHARED) ?? {
   running: runningUserCode,
 }
 Object.defineProperty(globalThis, SHARED, { value: shared, configurable: true })
+sharedTables.runningValues = () => shared.site?.values
 
 /** Element 0 counts the entries into user code, and wraps around. Another thread may read it. */
 export const userCodeProgress: Int32Array = shared.progress

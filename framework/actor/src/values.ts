@@ -21,6 +21,7 @@ type Fail = (problem: string, remedy: string) => never
 export function readValueClasses(
   type: string,
   given: ReadonlyArray<ValueClass> | undefined,
+  tables: ValueClasses["tables"],
   fail: Fail,
 ): ValueClasses {
   if (given !== undefined) checkValueClasses(given, fail)
@@ -34,13 +35,14 @@ export function readValueClasses(
   const describe = (): string => `a value of ${type}`
   const guarded = <Result>(code: () => Result): Result =>
     outsideOwnWork(() => determinismGuard.isolated(describe, TIME_ZERO, code))
-  return new ValueClasses(given, <Result>(code: () => Result): Result => {
+  const run = <Result>(code: () => Result): Result => {
     // To the watchdog, each entry into user code is progress, which would hide a loop around it.
     if (runningUserCode() !== undefined) return guarded(code)
     const result = runUserCode(site, guarded<Result>, code)
     if (!UserCodeFailure.is(result)) return result
     throw isStackOverflow(result.error) ? new RangeError(`${describe()} recurses without end`) : result.error
-  })
+  }
+  return new ValueClasses(given, run, tables)
 }
 
 const TIME_ZERO: Ambient = {

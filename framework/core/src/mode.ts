@@ -11,6 +11,8 @@ export interface Mode {
   /** The minimum number of replicas that must host a class with this mode. */
   readonly replicas: number
   readonly traits: ModeTraits
+  /** Whether a replica stores whole checkpoints or `"shards"`, from which it cannot read a row. */
+  readonly storage?: "copies" | "shards"
   /**
    * Whether classes of this mode can have `messaging: true`. `quorum` is the number of replicas that must send
    * the same message before it is believed. `refusal` is the reason why they cannot. Default: they cannot.

@@ -1,5 +1,6 @@
 import { digest } from "./digest.ts"
 import { Partition } from "./ids.ts"
+import { PAGE_TYPE, parsePageKey } from "./page-row.ts"
 
 /** Maximum number of partitions in a group. Each partition's log is a separate Raft group in JetStream. */
 export const PARTITIONS_MAX = 256
@@ -11,12 +12,13 @@ export interface Partitioning {
   readonly tags?: boolean | undefined
 }
 
-/** Returns the partition that an actor belongs to. The hash is stable across releases and machines. */
+/** Returns the partition that an actor, or a page of its tables, belongs to. The hash is stable across releases and machines. */
 export function partitionOf(
-  { type, key }: { readonly type: string; readonly key: string },
+  row: { readonly type: string; readonly key: string },
   { partitions, tags }: Partitioning,
 ): Partition {
   if (partitions === 1) return Partition(0)
+  const { type, key } = row.type === PAGE_TYPE ? parsePageKey(row.key) : row
   const name = (tags === true ? tagOf(key) : undefined) ?? `${type}\0${key}`
   return Partition(Number.parseInt(digest(name).slice(0, 8), 16) % partitions)
 }

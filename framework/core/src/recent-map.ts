@@ -35,6 +35,11 @@ export class ApproximateLruCache<Key, Value extends object> {
     return value
   }
 
+  delete(key: Key): void {
+    this.#young.delete(key)
+    this.#old.delete(key)
+  }
+
   /** Evicts the old generation. */
   shrink(): void {
     this.#weight = 0

@@ -23,11 +23,12 @@ export function isStackOverflow(error: unknown): boolean {
  * library catches an overflow, and returns an issue or a promise in its place.
  */
 export function requireFreeStack(): void {
-  Reflect.apply(Function.prototype, undefined, { length: FREE_STACK_WORDS })
+  Reflect.apply(Function.prototype, undefined, (filler ??= Array.from({ length: FREE_STACK_WORDS }, () => 0)))
 }
 
 /** An eighth of Node's stack. The engine needs 40 kB to compile a function. */
 const FREE_STACK_WORDS = 16 * 1024
+let filler: ReadonlyArray<number> | undefined
 
 function ownValueOf(error: object, name: string): unknown {
   return Object.getOwnPropertyDescriptor(error, name)?.value

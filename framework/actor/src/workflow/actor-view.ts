@@ -1,4 +1,4 @@
-import { decodeState, encodeState, type ValueForm } from "@lockstep/core"
+import { decodeState, encodeState, tablesIn, type TableSlot, type ValueForm } from "@lockstep/core"
 import type { ActorDefinition } from "../actor-class.ts"
 import { descriptorOf } from "../method-metadata.ts"
 import { rethrowOverflow } from "../values.ts"
@@ -108,11 +108,14 @@ export class InstanceView {
 export class FieldSnapshot {
   readonly #object: object
   readonly #form: ValueForm
+  /** All tables of an actor have the same. */
+  readonly #binding: TableSlot["binding"]
   readonly #before = new Map<string, Buffer | undefined>()
 
   constructor(object: object, form: ValueForm) {
     this.#form = form
     this.#object = object
+    this.#binding = form.values.tables === "stored" ? tablesIn(object)[0]?.[1].binding : undefined
   }
 
   /** Call this before the condition reads a property. A getter can reach every field. */
@@ -128,10 +131,9 @@ export class FieldSnapshot {
     let hasChanged = false
     for (const [name, before] of this.#before) {
       if (before === undefined || this.#encode(name)?.equals(before) === true) continue
-      Object.defineProperties(
-        this.#object,
-        Object.getOwnPropertyDescriptors(decodeState(before, this.#form.values)),
-      )
+      const restored = decodeState(before, this.#form.values)
+      for (const [, table] of tablesIn(restored)) table.binding = this.#binding
+      Object.defineProperties(this.#object, Object.getOwnPropertyDescriptors(restored))
       hasChanged = true
     }
     return hasChanged

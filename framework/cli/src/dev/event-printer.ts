@@ -9,6 +9,7 @@ const PRINTED_EVENTS: ReadonlySet<string> = new Set([
   "rejoining",
   "mode-warning",
   "large-actor",
+  "idempotency-keys-evicted",
   "build-warning",
   "log-full",
   "log-refuses",

@@ -3,6 +3,7 @@ import { lookUpGetter } from "./dense-array.ts"
 import { Attribute, attributesOf, RESERVED_FIELD, ValueTag } from "./format.ts"
 import { DATE_PROTOTYPE } from "./prototypes.ts"
 import { isScalar, kindOf, OVER_BUDGET, StateWalk } from "./state-encoder.ts"
+import { tableSlotOf } from "./table-slot.ts"
 import { Unsupported } from "./unsupported.ts"
 import type { ValueClasses } from "./value-class.ts"
 
@@ -27,7 +28,7 @@ export function checkState(
   values: ValueClasses,
   marks: LargeFieldMarks,
 ): Unsupported | "copy" | undefined {
-  if (isOrdinaryActor(actor, marks.largeFields)) return undefined
+  if (isOrdinaryActor(actor, values, marks.largeFields)) return undefined
   try {
     for (;;) {
       const walk = asOwnWork(() => walkSmallFields(actor, values, marks))
@@ -79,8 +80,15 @@ function exceeds(actor: object, values: ValueClasses, name: string, size: number
 /** The number of values that the shortcut may still visit. It also ends a cycle. */
 let budget = 0
 
-/** A shortcut for ordinary trees, which runs no user code. The walk accepts whatever it accepts, without a new mark. */
-function isOrdinaryActor(actor: object, largeFields: LargeFieldMarks["largeFields"]): boolean {
+/**
+ * A shortcut for ordinary trees, which runs no user code. The walk accepts whatever it accepts, without a new mark,
+ * except one table in two fields. The caller checks an actor's tables first.
+ */
+function isOrdinaryActor(
+  actor: object,
+  { tables }: ValueClasses,
+  largeFields: LargeFieldMarks["largeFields"],
+): boolean {
   if (!Object.isExtensible(actor)) return false
   if (largeFields === "all") return !Object.hasOwn(actor, RESERVED_FIELD)
   budget = CHECKED_VALUES_MAX
@@ -89,7 +97,8 @@ function isOrdinaryActor(actor: object, largeFields: LargeFieldMarks["largeField
   for (const name of names) {
     const field = Object.getOwnPropertyDescriptor(actor, name)
     if (field === undefined || attributesOf(field) !== Attribute.All || name === RESERVED_FIELD) return false
-    if (largeFields?.has(name) !== true && !isOrdinary(field.value)) return false
+    if (largeFields?.has(name) === true || isOrdinary(field.value)) continue
+    if (budget < 0 || tables === "refused" || tableSlotOf(field.value) === undefined) return false
   }
   return true
 }

@@ -3,6 +3,7 @@ import { Attribute, attributesOf, ValueTag } from "./format.ts"
 import { propertyNamesOfDate } from "./prototypes.ts"
 import { emptyOf, type Fields } from "./state-decoder.ts"
 import { isBuiltIn, isScalar, kindOf, viewOf } from "./state-encoder.ts"
+import { copyOfTable } from "./table.ts"
 
 const { isProxy } = process.getBuiltinModule("node:util").types
 
@@ -47,7 +48,7 @@ export function copyBuiltInFields(
     for (const name of names) {
       const property = Object.getOwnPropertyDescriptor(original, name)
       if (property?.writable === undefined) return undefined
-      property.value = copyOf(property.value)
+      property.value = (original === actor && copyOfTable(property.value)) || copyOf(property.value)
       if (attributesOf(property) !== Attribute.All || name in copy)
         Object.defineProperty(copy, name, property)
       else (copy as Record<string, unknown>)[name] = property.value // several times as fast as Reflect.set

@@ -1,4 +1,5 @@
 import { type ByteReader, Malformed } from "../bytes.ts"
+import { readTableContents } from "../table/contents.ts"
 import { readDate, readEntries, readName, readProperties, readValue } from "./decoder.ts"
 import {
   Attribute,
@@ -10,6 +11,7 @@ import {
   ValueTag,
 } from "./format.ts"
 import { propertyNamesOfDate } from "./prototypes.ts"
+import { tableOf } from "./table.ts"
 import type { ValueForm } from "./value-class.ts"
 
 export type Fields = { readonly [field: string]: CanonicalValue }
@@ -46,6 +48,8 @@ export class StateDecoder {
     if (tag === ValueTag.Ref)
       return this.#objects[reader.varint()] ?? raise("a reference precedes its object")
     if (tag === ValueTag.FrozenValue) return this.#frozenValue()
+    if (tag === ValueTag.Table && depth === 1)
+      return tableOf({ contents: readTableContents(reader), values: form.values, binding: undefined })
     if (tag === ValueTag.General) return this.#general(reader.byte(), reader.byte(), depth)
     if (depth >= NESTING_DEPTH_MAX) raise(`values nest deeper than ${NESTING_DEPTH_MAX} levels`)
     if (tag === ValueTag.Date) return this.#add(readDate(reader))

@@ -1,4 +1,5 @@
 import { ByteReader, ByteWriter } from "../bytes.ts"
+import { EMPTY_TABLE, writeTableContents } from "../table/contents.ts"
 import { readValue } from "./decoder.ts"
 import { ordinaryItemsOf } from "./dense-array.ts"
 import { type EncoderState, writeString, writeValue } from "./encoder.ts"
@@ -20,7 +21,16 @@ import {
   localPrototypeFor,
   propertyNamesOfDate,
 } from "./prototypes.ts"
-import { formatPath, instanceReasonOf, MORE_THAN_FIELDS, UNREADABLE, Unsupported } from "./unsupported.ts"
+import { tableOf } from "./table.ts"
+import { type TableSlot, tableSlotOf } from "./table-slot.ts"
+import {
+  formatPath,
+  instanceReasonOf,
+  MISPLACED_TABLE,
+  MORE_THAN_FIELDS,
+  UNREADABLE,
+  Unsupported,
+} from "./unsupported.ts"
 import type { ValueClasses } from "./value-class.ts"
 
 // Replicas vote on the bytes and the texts of this file. Change them only with `SEMANTICS_VERSION`.
@@ -41,6 +51,8 @@ export interface StateOptions {
   readonly reserved?: Uint8Array | undefined
   /** The objects of other states, which this one must not share. Receives this state's objects. */
   readonly visited?: Set<object> | undefined
+  /** Overrides the class's rule for tables. `"emptied"` writes them without their entries. */
+  readonly tables?: ValueClasses["tables"] | "emptied"
 }
 
 /** The difference between a state and its encoding. */
@@ -86,6 +98,7 @@ export class StateWalk implements StateReport {
   /** The contents that lie too deep for recursion. They follow their field. */
   #deferred: Array<() => void> | undefined
   #views: Array<Uint8Array> | undefined
+  #tables: Set<object> | undefined
   #proxies = 0
 
   constructor(writer: ByteWriter | undefined, actor: object, values: ValueClasses, options: StateOptions) {
@@ -160,6 +173,8 @@ export class StateWalk implements StateReport {
     const prototype: object | null = Object.getPrototypeOf(value)
     const kind = kindOf(value, prototype)
     if (!isBuiltIn(kind, prototype)) {
+      const table = tableSlotOf(value)
+      if (table !== undefined) return this.#table(table, depth)
       if (isProxy(prototype)) this.#lose(depth, instanceReasonOf(null))
       else if (!this.#values.has(prototype)) this.#instance(kind, prototype, depth)
       else if (this.#declaredValue(value, depth)) return
@@ -171,6 +186,27 @@ export class StateWalk implements StateReport {
     if (kind === ValueTag.Bytes || kind === ValueTag.Buffer) return this.#bytes(kind, value)
     const whole = kind === ValueTag.Object && !isBuiltIn(kind, prototype) ? this.#revealed(value) : value
     this.#container(kind, whole, prototype === null && kind === ValueTag.Object, depth)
+  }
+
+  /** The salvage of a table is a Map of the entries that need no page. Its pages belong to the field that holds it. */
+  #table(slot: TableSlot, depth: number): void {
+    const { tables = this.#values.tables, visited = (this.#tables ??= new Set()) } = this.#options
+    const isPlaced = depth === 1 && tables !== "refused"
+    if (isPlaced && visited.size < visited.add(slot).size) {
+      if (this.#writer === undefined) return
+      this.#writer.byte(ValueTag.Table)
+      return writeTableContents(this.#writer, tables === "emptied" ? EMPTY_TABLE : slot.contents)
+    }
+    this.#lose(
+      depth,
+      isPlaced ? "is a Table that another field holds too: create one for each" : MISPLACED_TABLE,
+    )
+    const buffered = {
+      contents: { ...slot.contents, tree: undefined },
+      values: this.#values,
+      binding: undefined,
+    }
+    this.#object(this.#attempt(() => new Map(tableOf(buffered))) ?? {}, depth)
   }
 
   /** Adds an instance's hidden contents to a copy. A clone has no class, so getters cannot invent values without end. */

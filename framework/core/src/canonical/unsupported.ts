@@ -74,5 +74,7 @@ export function legacyInstanceReasonOf(prototype: object | null): string {
   return `is ${what}: use plain objects, arrays, Map, Set, Date or Uint8Array`
 }
 
+export const MISPLACED_TABLE =
+  "is a Table, which can only be a field of an actor whose constructor creates one: use its entries, as in table.range({ limit: 100 }).toArray()"
 export const UNREADABLE = "cannot be read: a part of it is a proxy, or is not what its prototype says"
 export const MORE_THAN_FIELDS = "holds more than its fields, and they are all that is kept: put it into one"

@@ -1,5 +1,5 @@
 import { NodeKind, type LeafKind } from "./node-kind.ts"
-import { withItemAt, SortedTree, type TreeAggregator } from "./sorted-tree.ts"
+import { withItemAt, SortedTree, type TreeAggregator } from "@lockstep/core"
 import type { Dot, VersionVector, WriterId } from "./version.ts"
 
 /**

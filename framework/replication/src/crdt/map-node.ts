@@ -1,7 +1,6 @@
-import type { CanonicalValue } from "@lockstep/core"
+import { type CanonicalValue, SortedTree, type TreeAggregator } from "@lockstep/core"
 import { NodeKind } from "./node-kind.ts"
 import { LeafNode, type DotSet } from "./leaf-node.ts"
-import { SortedTree, type TreeAggregator } from "./sorted-tree.ts"
 import { fromByteString } from "./byte-string.ts"
 
 /** A node of a CRDT document: a leaf that holds values, or a map of child nodes. */

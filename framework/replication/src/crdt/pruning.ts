@@ -8,7 +8,7 @@ import {
   pruneLastWriteWinsAssignment,
 } from "./leaf-node.ts"
 import { type NodeEntry, MapNode } from "./map-node.ts"
-import type { TreeAggregator } from "./sorted-tree.ts"
+import type { TreeAggregator } from "@lockstep/core"
 import type { Dot } from "./version.ts"
 
 // Pruning as a replicated operation: one replica plans it and all replicas apply it. A replica with a

@@ -33,6 +33,11 @@ export class ActorLocks {
     return { end }
   }
 
+  /** Whether a request holds this actor's lock. */
+  has(id: string): boolean {
+    return this.#queues.has(id) || this.#alone?.turn.actors.some((actor) => actor.id === id) === true
+  }
+
   #enqueue(waiting: Waiter): void {
     for (const { id } of waiting.turn.actors) {
       const queue = this.#queues.get(id)

@@ -1,4 +1,9 @@
-import { type ActorDefinition, type ExecutionRequest, KEYS_METHOD } from "@lockstep/actor"
+import {
+  type ActorDefinition,
+  type ExecutionRequest,
+  type ExecutionResult,
+  KEYS_METHOD,
+} from "@lockstep/actor"
 import {
   type Batch,
   ByteWriter,
@@ -67,17 +72,17 @@ export function prepareBatchForExecution(batch: Batch): PreparedBatch {
   return { batch, actors, commands }
 }
 
-/** Pairs an execution's result rows with their actors, and omits the actors that did not change. */
+/** Pairs an execution's result rows with their actors, omits the actors that did not change, and adds the pages. */
 export function collectChangedRows(
   actors: PreparedBatch["actors"],
-  rows: ReadonlyArray<Uint8Array | undefined>,
+  { rows, pages }: Pick<ExecutionResult, "rows" | "pages">,
 ): ReadonlyArray<ChangedRow> {
   const changed: Array<ChangedRow> = []
   for (const [i, { type, key, id }] of actors.entries()) {
     const bytes = rows[i]
     if (bytes !== undefined) changed.push({ type, key, id, bytes })
   }
-  return changed
+  return pages === undefined ? changed : changed.concat(pages)
 }
 
 /** Whether every call in the batch is a query. */

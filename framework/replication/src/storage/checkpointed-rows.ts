@@ -14,6 +14,8 @@ import {
   type SessionId,
   StateTree,
   ownBytes,
+  PAGE_TYPE,
+  requireFreeStack,
 } from "@lockstep/core"
 import {
   RESIDENT_ACTOR_BYTES_MAX,
@@ -26,7 +28,7 @@ import {
 } from "../protocol/checkpoint.ts"
 import type { ReplicaOptions } from "../protocol/mode.ts"
 import { SPLIT_ROW_ID } from "../split/state.ts"
-import { parseActorRow, damagedRowError, isActorRowId, parseSessionRowId } from "./row.ts"
+import { parseActorRow, damagedRowError, isActorRowId, isPageRowId, parseSessionRowId } from "./row.ts"
 import { DirtyRows, unlessDeleted } from "./dirty-rows.ts"
 import { IncrementalCheckpoint } from "./incremental-checkpoint.ts"
 
@@ -123,7 +125,7 @@ export class CheckpointedRows {
     this.#keys = new KeyIndex(options.shelf, () => Array.from(this.#rows.committed(), ([id]) => id))
   }
 
-  /** Number of actors, without tombstones. */
+  /** Number of actors, without tombstones and pages. */
   get actors(): number {
     return this.#actors
   }
@@ -152,7 +154,7 @@ export class CheckpointedRows {
       else {
         this.#types.add(row.type)
         this.#tombstones.update(id, bytes)
-        if (!isTombstone(bytes)) this.#actors++
+        if (!isTombstone(bytes) && row.type !== PAGE_TYPE) this.#actors++
         if (this.#options.shelf === undefined) this.#rows.pin(id, bytes)
       }
     }
@@ -167,7 +169,7 @@ export class CheckpointedRows {
     this.#tree = tree
     for (const [type, count] of actorCounts) {
       this.#types.add(type)
-      this.#actors += count
+      if (type !== PAGE_TYPE) this.#actors += count
     }
   }
 
@@ -185,6 +187,7 @@ export class CheckpointedRows {
     const known = this.#rows.get(id, seen) ?? this.#cache.get(id)
     if (known !== undefined) return unlessDeleted(known)
     if (this.#options.shelf === undefined || !this.#tree.has(id)) return undefined
+    if (isPageRowId(id)) requireFreeStack() // user code reads pages, and the store would take an overflow for damage
     const bytes = this.#options.shelf.read(id)
     if (bytes === undefined || !this.#tree.holds(id, bytes)) throw damagedRowError(id)
     this.#cache.set(id, bytes)
@@ -263,7 +266,7 @@ export class CheckpointedRows {
     this.#tombstones.update(id, bytes)
     if (exists && !existed) this.#addActor(id)
     else if (existed && !exists) this.#keys.remove(id)
-    this.#actors += Number(exists) - Number(existed)
+    if (exists !== existed && !isPageRowId(id)) this.#actors += exists ? 1 : -1
     if (this.#options.shelf !== undefined || unlessDeleted(bytes) !== undefined) return
     this.#tree.delete(id)
     this.#rows.forget(id)

@@ -1,5 +1,5 @@
-import { ACTOR_ROW_PREFIX, type ActorRow, parseActorRowId } from "@lockstep/actor"
-import { Malformed, SessionId } from "@lockstep/core"
+import { ACTOR_ROW_PREFIX, type ActorRow, actorRowIdPrefix, parseActorRowId } from "@lockstep/actor"
+import { Malformed, PAGE_TYPE, parsePageKey, SessionId } from "@lockstep/core"
 
 export { actorRowId, actorRowIdPrefix } from "@lockstep/actor"
 
@@ -7,6 +7,12 @@ export { actorRowId, actorRowIdPrefix } from "@lockstep/actor"
 export function isActorRowId(id: string): boolean {
   return id.startsWith(ACTOR_ROW_PREFIX)
 }
+
+export function isPageRowId(id: string): boolean {
+  return id.startsWith(PAGE_ROW_PREFIX)
+}
+
+const PAGE_ROW_PREFIX = actorRowIdPrefix(PAGE_TYPE)
 
 /** Returns a session's row id in a checkpoint. */
 export function sessionRowId(session: SessionId): string {
@@ -23,8 +29,9 @@ export function parseActorRow(id: string, bytes: Uint8Array): ActorRow | undefin
 
 /** Returns the error for an actor whose row on disk does not match the checkpoint's digest. */
 export function damagedRowError(id: string): Malformed {
-  const [, type, ...parts] = id.split("\0")
-  const key = parts.join("\0")
+  const [, stored, ...parts] = id.split("\0")
+  const { type, key } =
+    stored === PAGE_TYPE ? parsePageKey(parts.join("\0")) : { type: stored, key: parts.join("\0") }
   return new Malformed(`the stored state of actor ${type}(${JSON.stringify(key)}) is damaged`)
 }
 

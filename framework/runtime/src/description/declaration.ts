@@ -88,6 +88,8 @@ export function declareActor<Instance extends object, ClassMode = unknown>(
     ...(group !== undefined && { group }),
     onError: "keep",
     idempotencyKeys: "per-caller",
+    idempotencyPeriodMs: undefined,
+    hasTables: false,
     expiresAfterMs: undefined,
     mayBeLegacy: false,
     values: declaration.values ? new ValueClasses([]) : NO_VALUES,

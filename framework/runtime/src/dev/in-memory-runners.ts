@@ -146,14 +146,19 @@ export class SingleReplicaRunner implements InMemoryRunner {
       writer: state && this.#writer.name,
       routes: outbox?.routes,
       keysOf: () => this.#keysOf(call),
+      readRow: (page: string) => this.#rows.get(page),
+      lacksDisk: true,
     }
-    executor.run(execution, ({ outcomes, rows: [row], actions }) => {
-      if (row !== undefined && state !== undefined)
-        this.#rows.set(id, this.#writer.apply(this.#rows.get(id), row, nowMs))
-      else if (row !== undefined && isDeletedRow(row)) this.#rows.delete(id)
-      else if (row !== undefined) this.#rows.set(id, row)
+    executor.run(execution, ({ outcomes, rows: [row], pages = [], actions }) => {
+      if (row !== undefined) this.#store(id, state ? this.#writer.apply(this.#rows.get(id), row, nowMs) : row)
+      for (const page of pages) this.#store(page.id, page.bytes)
       done({ outcome: outcomes, thrown, actions: actions?.[0] })
     })
+  }
+
+  #store(id: string, row: Uint8Array): void {
+    if (isDeletedRow(row)) this.#rows.delete(id)
+    else this.#rows.set(id, row)
   }
 
   #keysOf({ type, state }: InMemoryCall): BucketKeys {

@@ -1,5 +1,5 @@
 import { actorRowId, classVersionsOf, isTombstone, KeyIndex, OUTBOX_CLASS } from "@lockstep/actor"
-import { invariant, type Partition } from "@lockstep/core"
+import { invariant, PAGE_TYPE, type Partition } from "@lockstep/core"
 import { type CheckpointReader, type StoredActors, TransactionalOutbox } from "@lockstep/replication"
 import {
   type ClassData,
@@ -83,7 +83,10 @@ function* censusOf(
   })
   // The rows outlive the history, which a restore or a new disk loses.
   const withRows = data.flatMap(({ actors }) => [...(actors.types?.() ?? [])])
-  const removed = new Set([...history.removed, ...withRows.filter((type) => !hosted.has(type))])
+  const removed = new Set([
+    ...history.removed,
+    ...withRows.filter((type) => !hosted.has(type) && type !== PAGE_TYPE),
+  ])
   const classes: Array<ClassData> = []
   for (const type of [...new Set(asked.filter((one) => hosted.has(one))), ...removed])
     classes.push(yield* countClassData(type, data))

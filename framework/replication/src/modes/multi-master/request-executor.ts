@@ -228,7 +228,7 @@ export class RequestExecutor {
           count: commands.length,
           settledBelow,
           outcomes,
-          rows: collectChangedRows(actors, rows),
+          rows: collectChangedRows(actors, { rows }),
         }
         store.append([{ record, bytes: encodeRecord(record) }], emit)
         this.#state.shipments.recorded(record.dot, { position: store.position, traces: batch.traces })

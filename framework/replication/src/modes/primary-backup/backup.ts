@@ -238,15 +238,27 @@ export class Backup {
     if (batch?._tag !== "Batch" || !hasOnlyQueries(batch, options.definitions)) return
     const isFresh = nowMs - this.#fresh.atMs <= (maxStalenessMs ?? -1) && store.committed >= atLeast
     const { term } = terms.current
-    if (!isFresh || this.#executing.size >= READS_MAX)
-      return sendReply(this.#state, client, { _tag: "Stale", term, number: batch.number })
+    const refuse = (): void => sendReply(this.#state, client, { _tag: "Stale", term, number: batch.number })
+    // Records would change the pages under an asynchronous query.
+    const needsPrimary = batch.methods.some(({ type, member }) => {
+      const definition = options.definitions.get(type)
+      return definition?.hasTables === true && definition.members.get(member)?.isAsynchronous === true
+    })
+    if (!isFresh || needsPrimary || this.#executing.size >= READS_MAX) return refuse()
     const { actors, commands } = prepareBatchForExecution(batch)
     const token = ++this.#state.executions
     const { session, number } = batch
     let lock: ReturnType<ActorLocks["add"]> | undefined
     let position = 0
-    this.#executing.set(token, ({ outcomes }) => {
-      sendReply(this.#state, client, createBatchResultReply(batch, term, position), outcomes)
+    const readRow = (id: string): Uint8Array | undefined => {
+      if (store.committed !== position) throw PAGES_CHANGED
+      return store.row(id, "committed")
+    }
+    this.#executing.set(token, ({ outcomes, failure }) => {
+      if (failure === undefined)
+        sendReply(this.#state, client, createBatchResultReply(batch, term, position), outcomes)
+      else if (failure.error === PAGES_CHANGED) refuse()
+      else throw failure.error
       lock?.end()
     })
     lock = this.#locks.add({
@@ -263,6 +275,7 @@ export class Backup {
           actors: rows,
           commands,
           room,
+          readRow,
           ...store.ownActors(),
         }
         emit({ _tag: "Execute", execution: { ...execution, kind: "query" } })
@@ -409,3 +422,5 @@ export class Backup {
     emit({ _tag: "Append", bytes: PRIMARY_BACKUP_ENTRIES.encode("Candidacy", candidacy) })
   }
 }
+
+const PAGES_CHANGED = new Error("a record may have changed the tables that this query reads")

@@ -310,7 +310,7 @@ export class PrimaryMessaging {
       if (actions !== undefined) this.#prolong({ ...delivery.message, hops: 0 }, actions, startedMs)
       this.#state.handledMessages++
     }
-    this.#host.record([...collectChangedRows(actors, executed.rows), ...this.#seal(messages.length)])
+    this.#host.record([...collectChangedRows(actors, executed), ...this.#seal(messages.length)])
   }
 
   /**

@@ -122,6 +122,7 @@ export class Primary {
   readonly #reading = new Set<string>()
   #reads: Array<PendingRead> = []
   #held: Array<Exclude<ClientRequest, { _tag: "Locate" }>> = []
+  #hasEnded = false
   #heartbeatAtMs = Number.NEGATIVE_INFINITY
 
   constructor(state: ReplicaState, accession: PromotionToPrimary) {
@@ -226,6 +227,7 @@ export class Primary {
     const then = this.#executing.get(executed.token)
     this.#executing.delete(executed.token)
     this.splits.ended(executed.token)
+    if (then !== undefined && executed.failure !== undefined) throw executed.failure.error
     then?.(executed)
   }
 
@@ -288,7 +290,7 @@ export class Primary {
       this.#followers.sendHeartbeats(store.committed, this.#isFresh)
     }
     if (!this.#shipsDeltas) store.retireDeltas()
-    const expired = store.expiredTombstones(this.#state.wallMs)
+    const expired = store.expiredTombstones(this.#state.wallMs, (id) => this.#locks.has(id))
     if (expired.length > 0 && this.#isServing && this.#state.capabilities.lacking("deletion").length === 0)
       this.#recordInternally(expired)
     this.#advance()
@@ -299,6 +301,7 @@ export class Primary {
    * primary.
    */
   end(why: InSyncRemovalReason): void {
+    this.#hasEnded = true
     this.#followers.end(why)
   }
 
@@ -372,8 +375,15 @@ export class Primary {
   }
 
   #start(execution: ExecutionRequest, kind: { readonly isAsync: boolean }): void {
+    const { store, options, emit } = this.#state
+    // The locks keep the actors' pages as they are, until the execution is interrupted or the term ends.
+    const readRow = (id: string): Uint8Array | undefined => {
+      if (this.#hasEnded || !this.#executing.has(execution.token))
+        throw new Error("this replica no longer executes the call, so it cannot read the call's tables")
+      return store.row(id, "all")
+    }
     this.splits.started(execution, kind)
-    this.#state.emit({ _tag: "Execute", execution })
+    emit({ _tag: "Execute", execution: { ...execution, readRow, lacksDisk: options.shelf === undefined } })
   }
 
   get #peers(): ReadonlyArray<ReplicaId> {
@@ -484,7 +494,7 @@ export class Primary {
     this.#started.set(client, { copy: Math.max(copy, startedCopy) })
     this.#launch(batch, "command", (executed, prepared, startedMs) => {
       const { history } = this.#state.store
-      const rows = collectChangedRows(prepared.actors, executed.rows)
+      const rows = collectChangedRows(prepared.actors, executed)
       const outboxRows = this.messaging?.recordCommands(prepared, executed, startedMs)
       inFlight.position = history.last + 1
       this.#record({

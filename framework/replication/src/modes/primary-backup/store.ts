@@ -1,4 +1,11 @@
-import { type BucketKeys, DELETED_ROW, type ExecutionRequest, isTombstone, KeyIndex } from "@lockstep/actor"
+import {
+  type BucketKeys,
+  DELETED_ROW,
+  type ExecutionRequest,
+  isTombstone,
+  KeyIndex,
+  pagesOfTombstone,
+} from "@lockstep/actor"
 import {
   type BatchDeduplicationResult,
   type StoredBatchResult,
@@ -305,15 +312,21 @@ export class ReplicaStore {
     return { ownership, keysOf: (type) => (isCurrent() ? this.keysOf(type) : () => undefined) }
   }
 
-  /** Returns the changes that remove expired tombstones, except those that an uncommitted record has replaced. */
-  expiredTombstones(wallMs: number): ReadonlyArray<ChangedRow> {
+  /**
+   * Returns the changes that remove expired tombstones and their pages, except those that an uncommitted record has
+   * replaced, or that an execution has loaded.
+   */
+  expiredTombstones(wallMs: number, isLocked: (id: string) => boolean): ReadonlyArray<ChangedRow> {
     if (this.storedSplit.tracker.isDivided) return []
     return this.#rows.expiredTombstones(wallMs, TOMBSTONES_PER_RECORD_MAX).flatMap((id) => {
       const [row, latest] = [parseActorRow(id, DELETED_ROW), this.row(id, "all")]
       const committed = this.row(id, "committed")
       const isCurrent =
         latest !== undefined && committed !== undefined && Buffer.compare(latest, committed) === 0
-      return row !== undefined && isCurrent ? [{ type: row.type, key: row.key, id, bytes: DELETED_ROW }] : []
+      if (row === undefined || !isCurrent || isLocked(id)) return []
+      const { type, key } = row
+      const pages = pagesOfTombstone({ type, key, bytes: latest }, (page) => this.row(page, "all"))
+      return pages.concat({ type, key, id, bytes: DELETED_ROW })
     })
   }
 

@@ -41,6 +41,9 @@ import type { SplitTracker } from "../../split/tracker.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
+/** A batch's remaining commands are postponed once it has written this many bytes of pages. */
+const BATCH_PAGE_BYTES_MAX = 32 * 1024 * 1024
+
 type ReusedCall = { -readonly [Field in keyof ArrivingCall]: ArrivingCall[Field] }
 
 /**
@@ -167,6 +170,8 @@ export class BatchExecutor {
     const [writer, { ownership }] = [this.#outcomes, this.#split]
     writer.reset()
     const room = this.#sessions.outcomeCapacityBytes(batch)
+    const { pages } = this.#actors
+    const pageBytesEnd = pages.writtenBytes + BATCH_PAGE_BYTES_MAX
     const nowMs = this.#nowMs
     const targets = batch.methods.map(({ type, member }) => this.#actors.find(type, member, semantics))
     const { client: caller, session, number } = batch
@@ -201,7 +206,7 @@ export class BatchExecutor {
     observer?.batchBegins?.(this.#cursor.seq, nowMs)
     let spans: Map<number, string> | undefined
     for (let index = 0; index < batch.commands.length; index++) {
-      if (writer.length >= room) {
+      if (writer.length >= room || pages.writtenBytes >= pageBytesEnd) {
         writeRefusedOutcome(writer, "Postponed", "")
         continue
       }

@@ -61,6 +61,8 @@ const ATTESTATIONS_FREE = 1024
  * finish the one in progress, so that one has to be small.
  */
 const COMMANDS_PER_PRUNED_ROW = 10
+/** A checkpoint therefore stores about 32 MB of pages at most. */
+const COMMANDS_PER_PAGE = 30
 
 /** A checkpoint that this replica computed or restored. */
 interface OwnCheckpoint {
@@ -262,7 +264,7 @@ export class CheckpointTracker {
    */
   read(
     { seq, payload, source }: Entry,
-    { envelope, result, messages, prunedRows }: AppliedEntry,
+    { envelope, result, messages, prunedRows, changedPages }: AppliedEntry,
     isReplayed: boolean,
   ): ReadonlyArray<CheckpointChanges> {
     const { checkpointEveryBatches, checkpointEveryBytes = Number.POSITIVE_INFINITY } = this.#options
@@ -275,7 +277,10 @@ export class CheckpointTracker {
     const isBatch = envelope?._tag === "Batch"
     const batches = isBatch || (this.#outbox !== undefined && envelope?._tag === "Messaging") ? 1 : 0
     const commands =
-      messages + prunedRows * COMMANDS_PER_PRUNED_ROW + (isBatch ? envelope.commands.length : 0)
+      messages +
+      prunedRows * COMMANDS_PER_PRUNED_ROW +
+      changedPages * COMMANDS_PER_PAGE +
+      (isBatch ? envelope.commands.length : 0)
     const share = Math.max(
       batches / checkpointEveryBatches,
       commands / COMMANDS_BETWEEN_CHECKPOINTS_MAX,

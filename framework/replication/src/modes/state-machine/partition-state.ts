@@ -69,6 +69,8 @@ export interface AppliedEntry {
   readonly messages: number
   /** The number of rows that the entry has deleted, because they belong to the partition's children. */
   readonly prunedRows: number
+  /** The number of pages that the entry has added to the next checkpoint. */
+  readonly changedPages: number
 }
 
 interface PartitionStateSetup {
@@ -244,10 +246,14 @@ export class PartitionState {
     // Entries that are executed again after a takeover have never been answered, so they count as new.
     const wasAnswered = isReplayed && this.#options.takesOverAt === undefined
     this.gate.beginEntry(this.#cursor, this.votesOnStuckCalls ? this.#options.watchdog?.watch : undefined)
+    const { pages } = this.actors
+    const pagesBefore = pages.changedCount
     const result =
       envelope === undefined ? REJECTED : this.#apply(envelope, entry.source, wasAnswered, outputs)
     this.gate.endEntry()
-    return { envelope, result, messages: this.messaging?.takeExecuted() ?? 0, prunedRows: this.#prunedRows }
+    pages.checkIntact() // a run's condition may have read one
+    const [messages, changedPages] = [this.messaging?.takeExecuted() ?? 0, pages.changedCount - pagesBefore]
+    return { envelope, result, messages, prunedRows: this.#prunedRows, changedPages }
   }
 
   /** Returns a skipped execution that a reader ahead has found, and whose changes this state holds. */

@@ -76,19 +76,22 @@ const statesOf = (group: Group): number =>
   new Set(group.names.map((name) => group.replica(name).status.stateDigest())).size
 
 describe("a large actor at a primary", () => {
-  it("travels as deltas, also while its oldest idempotency keys are evicted", () => {
+  it("travels as deltas, also while its oldest idempotency keys move to pages", () => {
     const { near } = new LinkedGroups({ near: Room })
     const sayOnce = (i: number): Call => {
       const args = sliceOf(encode({ args: ["x"], key: `key ${i}` }))
       return new Call({ type: "Room", member: "say", key: "a", args, trace: undefined })
     }
-    for (const calls of [Array.from({ length: 1000 }, (_, i) => sayOnce(i)), [sayOnce(1000)]]) {
+    const sentFor = (calls: Array<Call>): number => {
       near.seen.peerMessages.length = 0
       near.client.step({ _tag: "Submit", calls, nowMs: near.nowMs })
       near.run()
+      return near.seen.peerMessages.reduce((sum, { bytes }) => sum + bytes.length, 0)
     }
-    expect(near.seen.peerMessages.reduce((sum, { bytes }) => sum + bytes.length, 0)).toBeLessThan(1000)
-    expect(value(near.call("said", "a"))).toHaveLength(1001)
+    const whole = sentFor(Array.from({ length: 1000 }, (_, i) => sayOnce(i)))
+    expect(sentFor([sayOnce(1000)])).toBeLessThan(whole / 3) // the pages of a tenth of the keys
+    expect(sentFor([sayOnce(1001)])).toBeLessThan(1000)
+    expect(value(near.call("said", "a"))).toHaveLength(1002)
   })
 
   it("survives a catch-up, a failover and a restart of all replicas", () => {

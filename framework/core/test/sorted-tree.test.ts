@@ -1,7 +1,7 @@
 import fc from "fast-check"
 import { expect, it } from "vitest"
-import { runs } from "../../../core/test/runs.ts"
-import { SortedTree, type TreeAggregator } from "../../src/crdt/sorted-tree.ts"
+import { runs } from "./runs.ts"
+import { SortedTree, type TreeAggregator } from "../src/sorted-tree.ts"
 
 const compare = (a: number, b: number): number => a - b
 const evens = (length: number): ReadonlyArray<number> => Array.from({ length }, (_, i) => 2 * i)

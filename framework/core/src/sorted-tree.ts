@@ -47,6 +47,23 @@ export class SortedTree<T> {
     return this.#children?.flatMap((child) => child.all) ?? this.#items
   }
 
+  /** Iterates over the items from `low` up to, but without, `high`. */
+  *between<Key>(
+    range: { readonly low: Key; readonly high: Key },
+    direction: "forward" | "reverse",
+    compare: KeyComparator<T, Key>,
+  ): Generator<T, undefined> {
+    if (this.isEmpty) return
+    const first = childIndex(this.#search(range.low, compare))
+    const last = childIndex(this.#search(range.high, compare))
+    for (let i = first; i <= last; i++) {
+      const at = direction === "forward" ? i : first + last - i
+      const [item, child] = [this.#items[at] as T, this.#children?.[at]] // in bounds
+      if (child !== undefined) yield* child.between(range, direction, compare)
+      else if (compare(item, range.low) >= 0 && compare(item, range.high) < 0) yield item
+    }
+  }
+
   /** The first item that passes the test. */
   find(test: (item: T) => boolean): T | undefined {
     if (this.#children === undefined) return this.#items.find(test)

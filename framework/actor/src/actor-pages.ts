@@ -1,0 +1,130 @@
+import {
+  asBuffer,
+  dropTree,
+  flushed,
+  isFlushDue,
+  isSameTree,
+  PAGE_BYTES,
+  pageKeyOf,
+  type PageTree,
+  type PageWriter,
+  type TableBinding,
+  tablesIn,
+  Unsupported,
+} from "@lockstep/core"
+
+// Replicas vote on the texts and limits in this file. Change them only with `SEMANTICS_VERSION`.
+
+/** The rows of a partition's pages, by their keys. */
+export interface PageRows {
+  /** Throws if the page is missing or damaged. */
+  read(key: string): Uint8Array
+  /** Undefined deletes the page. */
+  write(key: string, bytes: Uint8Array | undefined): void
+}
+
+/** The trees with lower ids hold idempotency keys. */
+const FIRST_TABLE_ID = 2
+const CALL_BYTES_MAX = 16 * 1024 * 1024
+const CALL_PAGES_MAX = 8192
+
+/**
+ * The pages of one actor, for one call or batch. They change only between calls, so whatever restores the actor's fields
+ * also restores its tables. See docs/internals/decisions/0046-a-table-is-a-value.md.
+ */
+export class ActorPages implements TableBinding, PageWriter {
+  /** The trees of the actor's tables, as they are stored. */
+  trees: ReadonlyArray<PageTree>
+  /** The size of the pages that have been written, and an estimate of those that settling will write. */
+  bytes = 0
+  readonly #rows: PageRows
+  readonly #actor: { readonly type: string; readonly key: string }
+  #isClosed = false
+  #callBytes = 0
+  #callLeaves: Set<string> | undefined
+
+  constructor(rows: PageRows, type: string, key: string, trees: ReadonlyArray<PageTree> = NO_TREES) {
+    this.#rows = rows
+    this.#actor = { type, key }
+    this.trees = trees
+  }
+
+  /** Lets the tables of an instance read these pages, for a call that begins. */
+  bind(actor: object): void {
+    for (const [, table] of tablesIn(actor)) table.binding = this
+    this.#callBytes = 0
+    this.#callLeaves = undefined
+  }
+
+  /** Stops the tables and iterators that user code has kept, because later calls change the pages under them. */
+  close(): void {
+    this.#isClosed = true
+  }
+
+  read(tree: number, page: number): Buffer {
+    if (this.#isClosed) throw new TypeError("a table can be used only during a call of its actor")
+    return asBuffer(this.#rows.read(pageKeyOf(this.#actor, tree, page)))
+  }
+
+  write(tree: number, page: number, bytes: Buffer | undefined): void {
+    this.bytes += bytes?.length ?? 0
+    this.#rows.write(pageKeyOf(this.#actor, tree, page), bytes)
+  }
+
+  charge(bytes: number, tree: number | undefined, leaf: number | undefined): string | undefined {
+    const remedy = "divide the work among several commands"
+    if (this.#callBytes + bytes > CALL_BYTES_MAX)
+      return `one call can write ${CALL_BYTES_MAX} bytes to its tables: ${remedy}`
+    if (leaf !== undefined) {
+      const [leaves, name] = [(this.#callLeaves ??= new Set()), `${tree}.${leaf}`]
+      if (!leaves.has(name)) {
+        if (leaves.size >= CALL_PAGES_MAX)
+          return `one call can change ${CALL_PAGES_MAX} pages of its tables: ${remedy}`
+        leaves.add(name)
+        this.bytes += PAGE_BYTES
+      }
+    }
+    this.#callBytes += bytes
+    this.bytes += bytes
+    return undefined
+  }
+
+  /** Deletes the trees that no field holds any more, and flushes the buffers that are due. Returns true if it did either. */
+  settle(actor: object | undefined): boolean {
+    const tables = actor === undefined ? [] : tablesIn(actor).map(([, table]) => table)
+    const isHeld = (id: number): boolean => tables.some(({ contents }) => contents.tree?.id === id)
+    const lost = this.trees.filter(({ id }) => !isHeld(id))
+    const due = tables.filter(({ contents }) => isFlushDue(contents))
+    if (lost.length + due.length === 0) return false
+    for (const tree of lost) dropTree(tree, this)
+    for (const table of due) {
+      let freeId = FIRST_TABLE_ID
+      while (isHeld(freeId)) freeId++
+      table.contents = flushed(table.contents, this, freeId)
+    }
+    this.trees = tables.flatMap(({ contents }) => contents.tree ?? [])
+    return true
+  }
+}
+
+export const NO_TREES: ReadonlyArray<PageTree> = []
+
+export function treesOf(fields: object): ReadonlyArray<PageTree> {
+  return tablesIn(fields).flatMap(([, { contents }]) => contents.tree ?? [])
+}
+
+/** Finds a table that shares its entries with another field, or whose pages are not among the actor's `trees`. */
+export function findStrayTable(fields: object, trees: ReadonlyArray<PageTree>): Unsupported | undefined {
+  const tables = tablesIn(fields)
+  for (const [i, [name, table]] of tables.entries()) {
+    const { tree } = table.contents
+    if (tables.findIndex(([, other]) => other === table || (tree && other.contents.tree?.id === tree.id)) < i)
+      return new Unsupported(`state.${name}`, "is a Table that another field holds too: create one for each")
+    if (tree !== undefined && !trees.some((own) => isSameTree(own, tree)))
+      return new Unsupported(
+        `state.${name}`,
+        "is a Table of another actor or of an earlier call: copy its entries in a call of its own actor",
+      )
+  }
+  return undefined
+}

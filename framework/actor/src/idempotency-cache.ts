@@ -1,0 +1,308 @@
+import {
+  asBuffer,
+  ByteReader,
+  ByteWriter,
+  type CanonicalValue,
+  copyString,
+  decodeOutcomes,
+  encodeRefusedOutcome,
+  Malformed,
+  type PageWriter,
+  RESERVED_FIELD,
+} from "@lockstep/core"
+import type { ActorDefinition } from "./actor-class.ts"
+import {
+  type AnswerArchive,
+  type ArchivedAnswer,
+  archivedSince,
+  archivedWithin,
+  bytesIn,
+  decodeArchive,
+  dropArchive,
+  encodeArchive,
+  findArchived,
+  newestMsOf,
+  oldestMsOf,
+  withAnswers,
+} from "./answer-archive.ts"
+import type { IdempotentCall } from "./idempotency.ts"
+
+// Replicas vote on the refusal details and the limits in this file. Change them only with `SEMANTICS_VERSION`.
+
+const MIB = 1024 * 1024
+const DEFAULT_PERIOD_MS = 24 * 3_600_000
+/** The limits of the answers in an actor's row. Lockstep 0.2.0 keeps no others. */
+const ROW_KEYS_MAX = 1000
+const ROW_BYTES_MAX = MIB
+/** A full row shrinks to this share of its limits, so that its archive changes rarely. */
+const ROW_SHARE_KEPT = 0.9
+const ANSWER_BYTES_MAX = 64 * 1024
+
+/** The budgets of one actor's archive. The default covers an hour at 100 calls per second of 370 bytes each. */
+const ARCHIVE_BYTES_MAX = { byDefault: 128 * MIB, withPeriod: 1024 * MIB, inMemory: 4 * MIB } as const
+
+/** Says how long one actor keeps its idempotency keys, and where. */
+export interface KeyRetention {
+  readonly nowMs: number
+  readonly periodMs: number
+  /** What happens when the budget is used up: the oldest key goes, or a new one is refused. */
+  readonly whenFull: "evict" | "refuse"
+  /** False while a replica of Lockstep 0.2.0 may have to read the keys. An archive that exists is still used. */
+  readonly mayBeginArchive: boolean
+  readonly archiveBytesMax: number
+  readonly pages: PageWriter
+}
+
+export function keyRetentionOf(
+  { idempotencyPeriodMs, mode }: ActorDefinition,
+  place: Pick<KeyRetention, "nowMs" | "pages" | "mayBeginArchive"> & { readonly hasDisk: boolean },
+): KeyRetention {
+  const { nowMs, pages, mayBeginArchive, hasDisk } = place
+  const onDisk =
+    idempotencyPeriodMs === undefined ? ARCHIVE_BYTES_MAX.byDefault : ARCHIVE_BYTES_MAX.withPeriod
+  return {
+    nowMs,
+    periodMs: idempotencyPeriodMs ?? DEFAULT_PERIOD_MS,
+    whenFull: idempotencyPeriodMs === undefined ? "evict" : "refuse",
+    mayBeginArchive,
+    archiveBytesMax: hasDisk && mode.storage !== "shards" ? onDisk : ARCHIVE_BYTES_MAX.inMemory,
+    pages,
+  }
+}
+
+/** The outcomes of one actor's commands, by idempotency key. The latest are in its row, and the others in its pages. */
+export class IdempotencyCache {
+  /** The cache as encoded in the row. Undefined if it has changed since it was last encoded. */
+  #row: Uint8Array | undefined
+  /** The row's outcomes by key, oldest first. Undefined until first use. */
+  #answers: Map<string, CachedOutcome> | undefined
+  #bytes = 0
+  #archive: AnswerArchive | undefined
+
+  /** Throws Malformed. */
+  constructor(row?: Uint8Array) {
+    this.#row = row
+    if (row?.[0] === 0) this.#archive = decodeArchive(readAnswer(new ByteReader(row))[1].callDigest)
+  }
+
+  /**
+   * Removes the cache from a row's fields and returns it. Returns undefined if the actor has no cached
+   * outcomes.
+   */
+  static takeFrom(fields: { readonly [field: string]: CanonicalValue }): IdempotencyCache | undefined {
+    const row = fields[RESERVED_FIELD]
+    if (!(row instanceof Uint8Array)) return undefined
+    Reflect.deleteProperty(fields, RESERVED_FIELD)
+    return new IdempotencyCache(row)
+  }
+
+  get encoded(): Uint8Array {
+    // A primary encodes the row after every batch. An unchanged cache then costs only a byte copy.
+    return (this.#row ??= writeAnswers(this.#all, this.#archive))
+  }
+
+  /** Throws Malformed. Only a cache that no replica has written needs this check. */
+  checkOutcomes(): void {
+    if (this.#archive !== undefined) throw new Malformed("the idempotency keys point to pages")
+    for (const { outcome } of this.#all.values()) decodeOutcomes(outcome, 1)
+  }
+
+  /** Removes the expired entries. Returns the time at which the last entry expires, if any remain. */
+  removeExpired(retention: KeyRetention): number | undefined {
+    this.#expireArchive(retention)
+    let newestMs = this.#archive && newestMsOf(this.#archive)
+    for (const [key, { atMs }] of this.#all)
+      if (isExpired(atMs, retention)) this.#delete(key)
+      else newestMs = Math.max(newestMs ?? 0, atMs)
+    this.#row = undefined
+    return newestMs === undefined ? undefined : newestMs + retention.periodMs
+  }
+
+  /** Deletes the pages of a cache that is discarded. */
+  drop(pages: PageWriter): void {
+    if (this.#archive !== undefined) dropArchive(this.#archive, pages)
+  }
+
+  /**
+   * Looks up the call's idempotency key. Returns the cached outcome if the same call was made before, and an
+   * encoded refusal if the key was used by another caller or for a different call. Returns undefined if the key is
+   * unknown or expired, in which case the call must be executed. `isEquivalent` judges an earlier call with another
+   * digest.
+   */
+  outcomeOf(
+    { key, digest: requestedDigest, owner }: IdempotentCall,
+    retention: KeyRetention,
+    isEquivalent?: (digest: string) => boolean,
+  ): Uint8Array | undefined {
+    const answer = this.#find(key, retention)
+    if (answer === undefined || isExpired(answer.atMs, retention)) return undefined
+    if (owner !== undefined && answer.owner !== undefined && answer.owner !== owner)
+      return encodeRefusedOutcome(
+        "InvalidArgument",
+        `the idempotency key ${JSON.stringify(key)} was already used by another caller: use a different key, or set idempotencyKeys: "shared" in @Replicated`,
+      )
+    if (answer.callDigest === requestedDigest || isEquivalent?.(answer.callDigest) === true)
+      return answer.outcome
+    return encodeRefusedOutcome(
+      "InvalidArgument",
+      `the idempotency key ${JSON.stringify(key)} was used for another call, with another method or other arguments: give each call its own`,
+    )
+  }
+
+  /** Whether a new key must be refused, because no earlier one may go. */
+  isFull(retention: KeyRetention): boolean {
+    if (retention.whenFull === "evict") return false
+    const archive = this.#archive
+    if (archive !== undefined)
+      return bytesIn(archive) >= retention.archiveBytesMax && !isExpired(oldestMsOf(archive), retention)
+    const oldest = retention.mayBeginArchive ? undefined : this.#all.values().next().value
+    return oldest !== undefined && this.#bytes >= ROW_BYTES_MAX && !isExpired(oldest.atMs, retention)
+  }
+
+  /**
+   * Caches the outcome of a call that was just executed, and removes expired entries. If the budget has cost an entry
+   * that had not expired, returns the age of the oldest one that was kept.
+   */
+  add(
+    { key, digest: callDigest, owner }: IdempotentCall,
+    outcomeBytes: Uint8Array,
+    retention: KeyRetention,
+  ): number | undefined {
+    const [all, { nowMs, pages }] = [this.#all, retention]
+    this.#row = undefined
+    this.#delete(key)
+    const outcome =
+      outcomeBytes.length > ANSWER_BYTES_MAX ? tooLarge(outcomeBytes.length) : new Uint8Array(outcomeBytes)
+    all.set(copyString(key), { callDigest, outcome, atMs: Math.floor(nowMs), owner })
+    this.#bytes += key.length + outcome.length
+    this.#expireArchive(retention)
+    if (this.#archive === undefined && !retention.mayBeginArchive) {
+      this.#takeOldest(retention, retention.whenFull === "evict" ? 1 : Number.POSITIVE_INFINITY)
+      return undefined
+    }
+    const moved = this.#takeOldest(retention, this.#exceeds(1) ? ROW_SHARE_KEPT : 1)
+    if (moved.length === 0) return undefined
+    const grown = (this.#archive = withAnswers(this.#archive, pages, moved.map(archivedAnswerOf)))
+    if (retention.whenFull === "refuse") return undefined
+    this.#archive = archivedWithin(grown, pages, retention.archiveBytesMax)
+    return this.#archive === grown ? undefined : nowMs - oldestMsOf(this.#archive ?? grown)
+  }
+
+  /** Removes the row's first entries while they are expired or exceed a share of its limits. Returns the unexpired ones. */
+  #takeOldest(retention: KeyRetention, share: number): ReadonlyArray<KeyedOutcome> {
+    const taken: Array<KeyedOutcome> = []
+    for (const entry of this.#all) {
+      if (!isExpired(entry[1].atMs, retention)) {
+        if (!this.#exceeds(share)) break
+        taken.push(entry)
+      }
+      this.#delete(entry[0])
+    }
+    return taken
+  }
+
+  #exceeds(share: number): boolean {
+    return this.#all.size > share * ROW_KEYS_MAX || this.#bytes > share * ROW_BYTES_MAX
+  }
+
+  #expireArchive({ pages, nowMs, periodMs }: KeyRetention): void {
+    this.#archive &&= archivedSince(this.#archive, pages, Math.floor(nowMs - periodMs) + 1)
+  }
+
+  #find(key: string, { pages }: KeyRetention): CachedOutcome | undefined {
+    // A search of the bytes spares decoding the row for a new key.
+    const mayHave =
+      this.#answers !== undefined || (this.#row !== undefined && asBuffer(this.#row).includes(key))
+    const recent = mayHave ? this.#all.get(key) : undefined
+    const archived = recent === undefined && this.#archive && findArchived(this.#archive, pages, key)
+    return archived ? readAnswers(archived).get(key) : recent
+  }
+
+  get #all(): Map<string, CachedOutcome> {
+    if (this.#answers !== undefined) return this.#answers
+    this.#answers = readAnswers(this.#row ?? new Uint8Array())
+    for (const [key, { outcome }] of this.#answers) this.#bytes += key.length + outcome.length
+    return this.#answers
+  }
+
+  #delete(key: string): void {
+    const answer = this.#all.get(key)
+    if (answer === undefined) return
+    this.#all.delete(key)
+    this.#bytes -= key.length + answer.outcome.length
+  }
+}
+
+interface CachedOutcome {
+  /** The digest of the call's method name and arguments. */
+  readonly callDigest: string
+  readonly outcome: Uint8Array
+  readonly atMs: number
+  readonly owner?: string | undefined
+}
+
+type KeyedOutcome = readonly [key: string, answer: CachedOutcome]
+
+/**
+ * The key of the special entries, which is no valid idempotency key. A first one points to the archive, in place of its
+ * digest. A last one records which caller owns each key. Lockstep 0.2.0 skips the first, and earlier versions keep the
+ * last like any other entry.
+ */
+const SPECIAL = ""
+
+function writeAnswers(answers: Iterable<KeyedOutcome>, archive?: AnswerArchive): Uint8Array {
+  const [writer, owners] = [new ByteWriter(256), new ByteWriter(64)]
+  if (archive !== undefined)
+    writeAnswer(writer, SPECIAL, { callDigest: encodeArchive(archive), outcome: new Uint8Array(), atMs: 0 })
+  let latestMs = 0
+  for (const [key, answer] of answers) {
+    writeAnswer(writer, key, answer)
+    if (answer.owner === undefined) continue
+    owners.string(key)
+    owners.varint(answer.atMs)
+    owners.string(answer.owner)
+    latestMs = answer.atMs
+  }
+  if (owners.length > 0)
+    writeAnswer(writer, SPECIAL, { callDigest: "", outcome: owners.view(), atMs: latestMs })
+  return new Uint8Array(writer.view())
+}
+
+function writeAnswer(writer: ByteWriter, key: string, { callDigest, outcome, atMs }: CachedOutcome): void {
+  writer.string(key)
+  writer.string(callDigest)
+  writer.bytes(outcome)
+  writer.varint(atMs)
+}
+
+function archivedAnswerOf(entry: KeyedOutcome): ArchivedAnswer {
+  return { key: entry[0], atMs: entry[1].atMs, bytes: asBuffer(writeAnswers([entry])) }
+}
+
+function readAnswer(reader: ByteReader): KeyedOutcome {
+  return [reader.string(), { callDigest: reader.string(), outcome: reader.bytes(), atMs: reader.varint() }]
+}
+
+function readAnswers(row: Uint8Array): Map<string, CachedOutcome> {
+  const answers = new Map<string, CachedOutcome>()
+  for (const reader = new ByteReader(row); reader.remaining > 0;) answers.set(...readAnswer(reader))
+  const owners = new ByteReader(answers.get(SPECIAL)?.outcome ?? new Uint8Array())
+  answers.delete(SPECIAL)
+  while (owners.remaining > 0) {
+    const [key, atMs, owner] = [owners.string(), owners.varint(), owners.string()]
+    const answer = answers.get(key)
+    if (answer?.atMs === atMs) answers.set(key, { ...answer, owner })
+  }
+  return answers
+}
+
+function isExpired(atMs: number, { nowMs, periodMs }: KeyRetention): boolean {
+  return nowMs - atMs >= periodMs
+}
+
+function tooLarge(size: number): Uint8Array {
+  return encodeRefusedOutcome(
+    "ResultTooLarge",
+    `the command was executed, and is not executed again; its result of ${size} bytes is not remembered, because that is over the limit of ${ANSWER_BYTES_MAX} bytes`,
+  )
+}
