@@ -24,7 +24,7 @@ export interface PageRows {
 }
 
 /** The trees with lower ids hold idempotency keys. */
-const FIRST_TABLE_ID = 2
+export const FIRST_TABLE_ID = 2
 const CALL_BYTES_MAX = 16 * 1024 * 1024
 const CALL_PAGES_MAX = 8192
 

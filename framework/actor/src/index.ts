@@ -94,6 +94,8 @@ export {
   STATE_METHOD,
   type WriteResult,
 } from "./operator-call.ts"
+export type { EntriesCall } from "./operator-tables.ts"
+export { FIRST_TABLE_ID } from "./actor-pages.ts"
 export { findMethod } from "./method-lookup.ts"
 export { checkStoredVersionReadable, type Migration, type Migrations, WrongBuild } from "./migration.ts"
 export {
@@ -218,3 +220,4 @@ export {
 } from "./quarantine.ts"
 export { VALUES_METHOD } from "./values.ts"
 export { pagesOfTombstone } from "./staged-pages.ts"
+export { answersIn } from "./stored-answers.ts"

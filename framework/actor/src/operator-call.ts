@@ -8,6 +8,7 @@ import {
   Malformed,
   NO_VALUES,
   RESERVED_FIELD,
+  tablesIn,
   unlessMalformed,
   Unsupported,
   type ValueForm,
@@ -20,6 +21,15 @@ import { readArguments } from "./argument-bytes.ts"
 import { type CrdtAdapter, crdtAdapterOf } from "./crdt-adapter.ts"
 import type { IdempotencyCache } from "./idempotency-cache.ts"
 import { migrate, MigrationFailed } from "./migration.ts"
+import {
+  admitTables,
+  type EntriesCall,
+  isEntriesCall,
+  pointerRefusal,
+  setEntries,
+  withEqualTables,
+  withTablesOf,
+} from "./operator-tables.ts"
 import { addRescuedPart, erasedRowOf, type RescueCall } from "./rescue.ts"
 import { actorFromFields, encodedStateOf, FrozenActor, hasState } from "./row.ts"
 import { constructActor, runConstructor } from "./user-code.ts"
@@ -50,12 +60,17 @@ export type OperatorCall =
   | readonly [action: "edit", state: Uint8Array, version: number, digest: string]
   /** Returns `"kept"` unless the actor is erased, and else null until the last part. An empty part changes nothing. */
   | RescueCall
+  /** Returns a {@link WriteResult}, or null for a check. */
+  | EntriesCall
 
 export interface ReadState {
+  /** Lacks the tables. */
   readonly state: Uint8Array
   readonly version: number
   /** Covers all fields. */
   readonly digest: string
+  /** The names of the actor's tables, if it has any. */
+  readonly tables?: ReadonlyArray<string>
 }
 
 /** `"kept"`: the actor holds other values, which the call may not replace. `"merged"`: and it has gained some too. */
@@ -101,6 +116,8 @@ export function answerOperatorCall(
   const { form } = from
   if (call[0] === "rescue")
     return form.kind === "legacy" ? invalid(MALFORMED_CALL) : rescue(definition, form, load(), call)
+  if (call[0] === "entries")
+    return form.kind === "legacy" ? invalid(MALFORMED_CALL) : writeEntries(definition, form, load, call)
   const adapter = crdtAdapterOf(definition.mode)
   if (adapter !== undefined && (call[0] === "read" || call[0] === "edit"))
     return invalid("this mode has no compare-and-set")
@@ -112,26 +129,40 @@ export function answerOperatorCall(
   const actor = action === "check" ? undefined : load()
   try {
     if (adapter !== undefined)
-      return opaqueRefusal(form, given) ?? merge(definition, adapter, { actor, fields, action })
+      return (
+        admitTables(definition, form, fields) ??
+        opaqueRefusal(form, given) ??
+        merge(definition, adapter, { actor, fields, action })
+      )
     if (version === 0 || version === definition.version) {
+      const refusal = admitTables(definition, form, fields)
+      if (refusal !== undefined) return refusal
       // An edit may leave an opaque value where it is.
       const written = action === "edit" ? changesOf(actor, fields, form) : given
       return opaqueRefusal(form, written) ?? write(definition, form, actor, fields, call)
     }
-    const state = migrated(definition, form, { version, fields })
+    const state = pointerRefusal(fields) ?? migrated(definition, form, { version, fields })
     if (state instanceof Refusal) return state
-    return action === "check"
-      ? { result: state }
-      : write(definition, form, actor, decodeState(state, form.values), call)
+    if (action === "check" && !definition.hasTables) return { result: state }
+    const present = decodeState(state, form.values)
+    return (
+      admitTables(definition, form, present) ??
+      (action === "check" ? { result: state } : write(definition, form, actor, present, call))
+    )
   } catch (cause) {
-    return invalid(cause instanceof Unsupported ? cause.message : "the class's constructor has failed")
+    return refusalAfter(cause)
   }
+}
+
+function refusalAfter(cause: unknown): Refusal {
+  return invalid(cause instanceof Unsupported ? cause.message : "the class's constructor has failed")
 }
 
 function isOperatorCall(call: unknown): call is OperatorCall {
   if (!Array.isArray(call)) return false
   const [action, state, version] = call
   if (action === "read") return call.every((name) => typeof name === "string")
+  if (action === "entries") return isEntriesCall(call)
   if (action === "rescue" && !(typeof version === "number" && version >= 0)) return false
   return WRITES.has(action) && state instanceof Uint8Array && Number.isSafeInteger(version)
 }
@@ -152,9 +183,31 @@ function rescue(
   if (next instanceof Refusal) return next
   const change = { ...next, isNew: false }
   if (next.actor instanceof FrozenActor) return { result: null, write: change }
-  const state = hidingFieldRefusal(definition, { ...next.actor }) ?? stateOf(next.actor, form)
+  const state =
+    hidingFieldRefusal(definition, { ...next.actor }) ??
+    admitTables(definition, form, next.actor) ??
+    stateOf(next.actor, form)
   if (state instanceof Refusal) return state
   return opaqueRefusal(form, state) ?? { result: "changed", write: change }
+}
+
+function writeEntries(
+  definition: ActorDefinition,
+  form: ValueForm,
+  load: () => object | undefined,
+  call: EntriesCall,
+): OperatorAnswer | Refusal {
+  const current = call[3] === "check" ? undefined : load()
+  try {
+    const set = setEntries(definition, form, current, call)
+    if (set instanceof Refusal) return set
+    if (current === undefined) return { result: null }
+    if (set.fields === undefined) return { result: set.hasKept ? "kept" : "unchanged" }
+    const actor = actorFromFields(definition, set.fields)
+    return { result: set.hasKept ? "merged" : "changed", write: { actor, isNew: false } }
+  } catch (cause) {
+    return refusalAfter(cause)
+  }
 }
 
 function read(
@@ -166,9 +219,13 @@ function read(
   if (actor === undefined) return { result: null }
   const whole = stateOf(actor, form)
   if (whole instanceof Refusal) return whole
-  const some = Object.entries(actor).filter(([name]) => names.includes(name))
-  const state = names.length === 0 ? whole : encodeState(Object.fromEntries(some), form)
-  return sizeRefusal(state) ?? { result: { state, version, digest: digest(whole) } }
+  const tables = tablesIn(actor).map(([name]) => name)
+  const some = Object.entries(actor).filter(
+    ([name]) => (names.length === 0 || names.includes(name)) && !tables.includes(name),
+  )
+  const state = names.length + tables.length === 0 ? whole : encodeState(Object.fromEntries(some), form)
+  const result = { state, version, digest: digest(whole), ...(tables.length > 0 && { tables }) }
+  return sizeRefusal(state) ?? { result }
 }
 
 /** Tries the fields on a new actor first, so that a bad value cannot leave the real one half changed. */
@@ -209,16 +266,20 @@ function write(
   definition: ActorDefinition,
   form: ValueForm,
   current: object | undefined,
-  fields: Fields,
+  given: Fields,
   [action, , version, expected]: Exclude<OperatorCall, readonly ["read", ...ReadonlyArray<string>]>,
 ): OperatorAnswer | Refusal {
-  const hiding = hidingFieldRefusal(definition, fields)
+  const hiding = hidingFieldRefusal(definition, given)
   if (hiding !== undefined) return hiding
   if (action === "check") return { result: null }
   const before = current && stateOf(current, form)
   if (action === "edit" && !(before instanceof Uint8Array && digest(before) === expected))
     return { result: "kept" }
   if (before instanceof Refusal && version === 0) return before // only a whole state can replace it
+  let fields: Fields | Refusal = given
+  if (current !== undefined && action === "edit") fields = withTablesOf(current, given)
+  if (current !== undefined && action === "create") fields = withEqualTables(current, given, form)
+  if (fields instanceof Refusal) return fields
   const actor = actorFromFields(
     definition,
     version === 0 ? { ...(current ?? constructActor(definition)), ...fields } : fields,

@@ -29,6 +29,8 @@ export abstract class PagedStage {
   /** The ids of the pages that have been read from `disk`. */
   readonly reads: Array<string> = []
   isDamaged = false
+  /** Replaces the id of the client that calls. */
+  client: string | undefined
   protected actorClass: ActorClass
   protected passedMs = 0
 
@@ -98,6 +100,7 @@ export class StateMachineStage extends PagedStage {
   }
 
   batch(calls: ReadonlyArray<StagedCall>): ReadonlyArray<Outcome> {
+    this.stage.client = this.client ?? this.stage.client
     return calls.map((call) =>
       this.stage.send(this.actorClass, call.actor ?? "a", call.member, encodedArguments(call)),
     )
@@ -133,7 +136,7 @@ export class StateMachineStage extends PagedStage {
 
   #start(): void {
     const rows = () => Array.from(this.disk, ([id, bytes]) => ({ ...parseActorRowId(id)!, bytes }))
-    this.stage = new Stage(this.#determinism, this.actorClass)
+    this.stage = new Stage({ determinism: this.#determinism, callers: "unrestricted" }, this.actorClass)
     this.stage.pass(this.passedMs)
     const rowSource = { read: (type: string, key: string) => this.read(actorRowId(type, key)), rows }
     this.#changes = this.stage.noteChanges({ rowSource, bytesMax: 0 })
@@ -173,7 +176,7 @@ export class PrimaryStage extends PagedStage {
     }))
     const batch = {
       token: 0,
-      client: "memory",
+      client: this.client ?? "memory",
       session: 1,
       number: 0,
       room: Infinity,
@@ -181,6 +184,7 @@ export class PrimaryStage extends PagedStage {
     } as const
     this.#executor ??= new Executor({
       definitions: defineActors([this.actorClass]),
+      callers: "unrestricted",
       clock: () => START_MS + this.passedMs,
       random: () => 0,
       uuid: () => "",

@@ -36,8 +36,12 @@ export class Stage {
   #passedMs = 0
   #changes: ChangeTracker | undefined
 
-  constructor(determinism: Determinism, ...actorClasses: ReadonlyArray<ActorClass>) {
-    this.actors = new ActorTable({ definitions: defineActors(actorClasses), determinism })
+  constructor(
+    how: Determinism | { readonly determinism: Determinism; readonly callers: "unrestricted" },
+    ...actorClasses: ReadonlyArray<ActorClass>
+  ) {
+    const options = typeof how === "string" ? { determinism: how } : how
+    this.actors = new ActorTable({ definitions: defineActors(actorClasses), ...options })
   }
 
   noteChanges(...how: Parameters<ActorTable["trackChanges"]>): ChangeTracker {
