@@ -17,6 +17,8 @@ export class ClassFields {
   readonly dialect: JsonDialect
   /** For each field whose instance may be given as its data alone, the initial one. */
   readonly samples = new Map<string, OpaqueValue>()
+  /** The fields that are tables in a new actor. */
+  readonly tables: ReadonlyArray<string>
   readonly #fields: FieldTypes = new Map()
 
   constructor({ type: name, version, fields, values }: ClassShape, mode: string) {
@@ -44,6 +46,7 @@ export class ClassFields {
       byPath.set(path, inner)
       ;(parent ?? this.#fields).set(parent ? path.slice(dot + 1) : path, { type: own, inner })
     }
+    this.tables = this.names.filter((field) => this.typeOf(field) === "Table")
   }
 
   get names(): ReadonlyArray<string> {

@@ -41,7 +41,9 @@ export const sqlCommand = Command.make(
       query: Option.getOrUndefined(query)?.trim() || undefined,
     }),
   ),
-).pipe(Command.withDescription("Query a snapshot of the actors: one table per class, one column per field."))
+).pipe(
+  Command.withDescription("Query a snapshot of the actors: one table per class, and one per Table field."),
+)
 
 export const exportCommand = Command.make(
   "export",
@@ -76,7 +78,7 @@ export const importCommand = Command.make(
       Argument.withDescription("A JSON Lines, JSON or CSV file, or - for stdin"),
     ),
     type: optionalFlag("class", "Import every row into this class (default: the class that the row names)"),
-    overwrite: switchFlag("overwrite", "Replace the values of actors that exist"),
+    overwrite: switchFlag("overwrite", "Replace the values and tables of actors that exist"),
     ignoreVersion: switchFlag("ignore-version", "Take the fields as those of the class's present version"),
     unchecked: uncheckedFlag,
     keyColumn: optionalFlag("key-column", "The column that holds the keys (default: key)"),
@@ -137,4 +139,8 @@ export const editCommand = Command.make(
     ...projectFlags,
   },
   toCommandHandler(async (options) => (await import("./edit.ts")).editActor(options)),
-).pipe(Command.withDescription("Change one actor's fields, unless the actor has changed since it was read."))
+).pipe(
+  Command.withDescription(
+    "Change one actor's fields other than tables, unless the actor has changed since it was read.",
+  ),
+)

@@ -89,6 +89,15 @@ async function edit(target: LiveClass, editor: Editor, options: EditOptions): Pr
   const read = (await send("read", ...names)) as ReadState | null // the result of a read
   if (read === null)
     throw refusal(`${actor} does not exist`, "check the key, or create the actor with lockstep import")
+  const { tables = [] } = read
+  const table = names.find((name) => tables.includes(name))
+  if (table !== undefined)
+    throw refusal(
+      `${table} is a table, and an edit leaves tables alone`,
+      "export the actor, change the lines of its entries, and import them with --overwrite",
+    )
+  if (isWhole && tables.length > 0)
+    printStderr(printable(`Tables are not shown, and stay as they are: ${tables.join(", ")}.`))
   const before: Fields = decodeState(read.state)
   // An assignment cannot state freezing or sharing, so only the JSON forms are compared.
   const seen = withAssignments(before, expected, declared)

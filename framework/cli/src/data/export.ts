@@ -8,11 +8,11 @@ import { printable } from "../terminal.ts"
 import { findClassName, missingClassText } from "./class-fields.ts"
 import { annotationsOf } from "./exact-state.ts"
 import { readRows } from "./input.ts"
-import { writeOutput } from "./output.ts"
+import { writeAll, writeOutput } from "./output.ts"
 import { Snapshot, type SnapshotActor, type SnapshotFlags } from "./snapshot.ts"
 import { withLossWarnings } from "./table-losses.ts"
 import { writeTables } from "./tables.ts"
-import { jsonOfFields, quoted } from "./value.ts"
+import { jsonOfFields, quoted, splitTables } from "./value.ts"
 
 interface ExportOptions extends SnapshotFlags {
   readonly type: string | undefined
@@ -41,10 +41,12 @@ export async function exportActors(options: ExportOptions): Promise<void> {
   const known = type === undefined ? undefined : findClassName(snapshot.classNames, type)
   const classes = type === undefined ? undefined : [known ?? type] // a removed class may have left actors
   const missing = new Set(keys)
-  let count = 0
+  let [count, entryCount] = [0, 0]
   async function* chunks(): AsyncGenerator<ReadonlyArray<SnapshotActor>> {
     for await (const chunk of snapshot.read({ classes, keys, isForImport: !isSqlite })) {
       count += chunk.length
+      for (const { fields } of chunk)
+        for (const [, { size }] of splitTables(fields).tables) entryCount += size
       if (keys !== undefined) for (const { key } of chunk) missing.delete(key)
       yield chunk
     }
@@ -56,7 +58,11 @@ export async function exportActors(options: ExportOptions): Promise<void> {
       )
   }
   const writeLines = async (write: (text: string) => Promise<void>): Promise<void> => {
-    for await (const chunk of chunks()) await write(chunk.map((actor) => lineOf(actor, snapshot)).join(""))
+    for await (const chunk of chunks())
+      await writeAll(
+        chunk.values().flatMap((actor) => linesOf(actor, snapshot)),
+        write,
+      )
   }
   if (out === "-") await writeLines(writeOutput)
   else
@@ -71,7 +77,8 @@ export async function exportActors(options: ExportOptions): Promise<void> {
     printStderr(
       printable(`Warning: no actor for ${formatCountOf(missing.size, "key")}, such as ${quoted(first)}.`),
     )
-  printStderr(`Exported ${formatCountOf(count, "actor")}${out === "-" ? "" : ` to ${out}`}.`)
+  const entries = entryCount === 0 ? "" : ` and ${formatCountOf(entryCount, "entry")}`
+  printStderr(`Exported ${formatCountOf(count, "actor")}${entries}${out === "-" ? "" : ` to ${out}`}.`)
 }
 
 async function keysOf({ keys, keysFile }: ExportOptions): Promise<ReadonlySet<string> | undefined> {
@@ -95,6 +102,17 @@ async function keysOf({ keys, keysFile }: ExportOptions): Promise<ReadonlySet<st
   return all
 }
 
+/** Yields an actor's line, and then one for each entry of its tables. */
+export function* linesOf(actor: SnapshotActor, snapshot: Pick<Snapshot, "classes">): Generator<string> {
+  yield lineOf(actor, snapshot)
+  const { type, key, fields } = actor
+  for (const [table, entries] of splitTables(fields).tables)
+    for (const [entry, value] of entries) {
+      const json = jsonOfFields({ value })
+      yield `${stringifyJson({ class: type, key, table, entry, ...json, ...annotationsOf({ value }, json) })}\n`
+    }
+}
+
 /** Commands may give an actor other fields and types than a new one has. `unchecked` lets it pass an import. */
 export function lineOf(
   { type, key, version, fields }: SnapshotActor,
@@ -106,6 +124,9 @@ export function lineOf(
     ? declared?.problemOf(fields, version === undefined ? "some" : "whole")
     : undefined
   const unchecked = problem === undefined ? undefined : true
-  const state = jsonOfFields(fields)
-  return `${stringifyJson({ class: type, key, version, state, unchecked, ...annotationsOf(fields, state) })}\n`
+  const { plain, tables: own } = splitTables(fields)
+  const tables =
+    own.length === 0 ? undefined : Object.fromEntries(own.map(([name, { size }]) => [name, size]))
+  const state = jsonOfFields(plain)
+  return `${stringifyJson({ class: type, key, version, state, tables, unchecked, ...annotationsOf(plain, state) })}\n`
 }

@@ -6,6 +6,7 @@ import { findClassName } from "./class-fields.ts"
 import type { Row } from "./result-formats.ts"
 import type { SnapshotActor } from "./snapshot.ts"
 import { columnsOf } from "./tables.ts"
+import { splitTables } from "./value.ts"
 
 /** Remembers the types that SQL loses, so that the console can show a field's cell as the actor's value. */
 export class FieldSamples {
@@ -31,7 +32,8 @@ export class FieldSamples {
       const type = findClassName(classes, table ?? "")
       const fields = this.#samples.get(type ?? "") ?? new Map<string, unknown>()
       const sample = [...fields.values()][columnsOf([...fields.keys()]).indexOf(column ?? "")]
-      return { name, keyOf: column === "key" ? type : undefined, sample }
+      const owner = type ?? findClassName(classes, table?.replace(/\.[^.]*$/, "") ?? "") // as in "Account.lines"
+      return { name, keyOf: column === "key" ? owner : undefined, sample }
     })
     return {
       columns: columns.map(({ name, keyOf }) => ({ name, keyOf })),
@@ -44,7 +46,7 @@ export class FieldSamples {
   #note({ type, fields }: SnapshotActor): void {
     const samples = this.#samples.get(type) ?? new Map<string, unknown>()
     this.#samples.set(type, samples)
-    for (const name in fields) {
+    for (const name in splitTables(fields).plain) {
       const [value, sample] = [fields[name] ?? undefined, samples.get(name)]
       if (sample === undefined) samples.set(name, value)
       else if (value !== undefined && kindOf(value) !== kindOf(sample)) samples.set(name, null)

@@ -26,7 +26,7 @@ export interface InputOptions {
 /** Reports a doubt about a line that is read nevertheless. */
 export type Warn = (line: number, doubt: string) => void
 
-/** One actor in a file. */
+/** One actor in a file, or one entry of its tables. */
 export interface InputRow {
   readonly line: number
   readonly key: string
@@ -38,8 +38,19 @@ export interface InputRow {
   readonly rescued?:
     | { readonly idempotencyKeys: Uint8Array; readonly marks: ReadonlyArray<string> }
     | undefined
+  /** The sizes of the actor's tables, whose entries have lines of their own. */
+  readonly tables?: ReadonlyMap<string, number> | undefined
+  /** Present if the row has the form of an entry. A class may also have fields of those names. */
+  readonly entry?: InputEntry
   /** Throws BadValue. */
   fieldsFor(declared: ClassFields): Fields
+}
+
+export interface InputEntry {
+  readonly table: string
+  readonly key: unknown
+  /** Throws BadValue. */
+  valueFor(declared: ClassFields): unknown
 }
 
 export interface BadLine {

@@ -1,13 +1,20 @@
 import { decodeState, unlessMalformed } from "@lockstep/core"
-import { isJsonObject, type Json, parseJson } from "@lockstep/runtime/dynamic"
+import { isJsonObject, type Json, type JsonDialect, parseJson } from "@lockstep/runtime/dynamic"
 import { cellOfJson, type ColumnOptions, Columns, COLUMNS_MAX, TOO_MANY_COLUMNS } from "./columns.ts"
 import { withJsonChanges } from "./exact-state.ts"
 import { withoutMongoTags } from "./foreign-literals.ts"
-import { type BadLine, type InputOptions, type InputRow, unreadable, type Warn } from "./input-row.ts"
+import {
+  type BadLine,
+  type InputEntry,
+  type InputOptions,
+  type InputRow,
+  unreadable,
+  type Warn,
+} from "./input-row.ts"
 import { checkJsonLimits, membersOf, scanJson } from "./json-source.ts"
 import type { RecordFormat } from "./records.ts"
 import { endOfMatch } from "./sticky-match.ts"
-import { BadValue, fieldsOfJson, type JsonFields, readingJson } from "./value.ts"
+import { BadValue, type Fields, fieldsOfJson, type JsonFields, readingJson } from "./value.ts"
 
 interface Scanned {
   readonly text: string
@@ -68,6 +75,17 @@ export class JsonFormat implements RecordFormat<Scanned> {
     const exported = exportedRowOf(json, line, this.#options)
     if (exported !== undefined && inexact !== undefined) throw inexact
     if (exported !== undefined) return yield exported
+    const entry = (this.#options.keyColumn ?? "key") === "key" ? entryRowOf(json, line, inexact) : undefined
+    if (entry === undefined) return yield* this.#flatRowsOf(text, line)
+    const fieldsFor: InputRow["fieldsFor"] = (declared) => {
+      const [flat] = this.#flatRowsOf(text, line)
+      if (flat === undefined || "problem" in flat) throw new BadValue(flat?.problem)
+      return flat.fieldsFor(declared)
+    }
+    yield { ...entry, fieldsFor }
+  }
+
+  *#flatRowsOf(text: string, line: number): Generator<InputRow | BadLine> {
     const members = new Map(membersOf(text))
     const [titles, texts, known] = [[...members.keys()], [...members.values()], this.#columns.titles]
     if (titles.length !== known.length || titles.some((title, index) => title !== known[index]))
@@ -121,6 +139,7 @@ const ENVELOPE: ReadonlySet<string> = new Set([
   "key",
   "version",
   "state",
+  "tables",
   "unchecked",
   "values",
   "exact",
@@ -131,12 +150,13 @@ const ENVELOPE: ReadonlySet<string> = new Set([
 function exportedRowOf(json: JsonFields, line: number, options: InputOptions): InputRow | undefined {
   const { keyColumn = "key", skip = [] } = options
   const { class: type, version, state, unchecked, values, exact, [keyColumn]: key } = json
-  const rescued = rescueOf(json["rescued"])
+  const [rescued, tables] = [rescueOf(json["rescued"]), sizesOf(json["tables"])]
   // A flat line may have fields of these names.
   const hasOwnFields =
     (values !== undefined && values !== true) ||
     (exact !== undefined && typeof exact !== "string") ||
-    ("rescued" in json && !rescued)
+    ("rescued" in json && !rescued) ||
+    ("tables" in json && !tables)
   if (!isJsonObject(state) || hasOwnFields || !Object.keys(json).every((name) => ENVELOPE.has(name)))
     return undefined
   if (isJsonObject(key)) return undefined
@@ -145,18 +165,53 @@ function exportedRowOf(json: JsonFields, line: number, options: InputOptions): I
   if (type !== undefined && typeof type !== "string") throw new BadValue('"class" must be a string')
   if (version !== undefined && !(typeof version === "number" && Number.isSafeInteger(version) && version > 0))
     throw new BadValue('"version" must be a positive integer')
-  const fieldsFor: InputRow["fieldsFor"] = ({ dialect }) => {
-    if (exact === undefined) return fieldsOfJson(without(state, skip), values === true ? "values" : dialect)
-    const original =
-      typeof exact === "string" && unlessMalformed(() => decodeState(Buffer.from(exact, "base64")))
-    if (!original) throw new BadValue('"exact" is damaged. Export the actor again')
-    return withJsonChanges(
-      original,
-      without(state, skip),
-      'To import only what "state" shows, remove "exact"',
-    )
+  const fieldsFor: InputRow["fieldsFor"] = ({ dialect }) =>
+    annotatedFieldsOf(without(state, skip), json, dialect)
+  return { line, key: String(key), type, version, unchecked: unchecked === true, rescued, tables, fieldsFor }
+}
+
+const ENTRY_ENVELOPE: ReadonlySet<string> = new Set([
+  "class",
+  "key",
+  "table",
+  "entry",
+  "value",
+  "values",
+  "exact",
+])
+
+/** Returns undefined unless the line has the form of a table's entry. */
+function entryRowOf(
+  json: JsonFields,
+  line: number,
+  inexact: unknown,
+): Omit<InputRow, "fieldsFor"> | undefined {
+  const { class: type, key, table, entry, value } = json
+  if (typeof table !== "string" || entry === undefined || value === undefined) return undefined
+  if (!Object.keys(json).every((name) => ENTRY_ENVELOPE.has(name))) return undefined
+  if (typeof key !== "string" && !(typeof key === "number" && Number.isSafeInteger(key))) return undefined
+  const valueFor: InputEntry["valueFor"] = ({ dialect }) => {
+    if (inexact !== undefined) throw inexact
+    return annotatedFieldsOf({ value }, json, dialect)["value"]
   }
-  return { line, key: String(key), type, version, unchecked: unchecked === true, rescued, fieldsFor }
+  const own = { table, key: entry, valueFor }
+  return { line, key: String(key), type: typeof type === "string" ? type : undefined, entry: own }
+}
+
+/** Reads the fields of an exported line, as its `values` and `exact` direct. Throws {@link BadValue}. */
+function annotatedFieldsOf(shown: JsonFields, line: JsonFields, dialect: JsonDialect): Fields {
+  const { values, exact } = line
+  if (exact === undefined) return fieldsOfJson(shown, values === true ? "values" : dialect)
+  const original =
+    typeof exact === "string" && unlessMalformed(() => decodeState(Buffer.from(exact, "base64")))
+  if (!original) throw new BadValue('"exact" is damaged. Export the actor again')
+  const member = "state" in line ? "state" : "value"
+  return withJsonChanges(original, shown, `To import only what "${member}" shows, remove "exact"`)
+}
+
+function sizesOf(json: Json | undefined): InputRow["tables"] {
+  if (!isJsonObject(json) || !Object.values(json).every(Number.isSafeInteger)) return undefined
+  return new Map(Object.entries(json).map(([name, size]) => [name, Number(size)]))
 }
 
 function rescueOf(json: Json | undefined): InputRow["rescued"] {

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { MALFORMED_CALL, MALFORMED_STATE } from "@lockstep/actor"
+import { MALFORMED_CALL, MALFORMED_STATE, OPERATOR_STATE_BYTES_MAX } from "@lockstep/actor"
 import { GroupName, type InvalidArgument, NoQuorum, OutcomeUnknown, Overloaded } from "@lockstep/core"
 import { type Connection, describeGroup, openConnection } from "@lockstep/nats"
 import { requestReplicaReports } from "@lockstep/operator/readers"
@@ -23,7 +23,8 @@ export interface ProjectFlags extends AddressFlags {
 /** A class whose replicas take the operator's calls. */
 export interface LiveClass {
   readonly fields: ClassFields
-  readonly entryBytesMax: number
+  /** The size limit of one part, if data takes several calls. */
+  readonly partBytesMax: number
   /** Sends an encoded `OperatorCall`, and waits while the group is overloaded or fails over. */
   send(key: string, call: Uint8Array): Promise<unknown>
 }
@@ -148,7 +149,7 @@ export class LiveProject implements AsyncDisposable {
     }
     return {
       fields,
-      entryBytesMax: group.entryBytesMax,
+      partBytesMax: Math.min(OPERATOR_STATE_BYTES_MAX, Math.floor(group.entryBytesMax / 2)),
       send: (key, call) => sendPatiently(() => client.send(key, call), performance.now() + timeoutMs),
     }
   }
@@ -157,9 +158,9 @@ export class LiveProject implements AsyncDisposable {
 /** Explains the refusal of an operator's call. These commands send nothing malformed, only what is too new. */
 export function problemOfRefusal({ detail }: InvalidArgument): string {
   if (detail === MALFORMED_CALL)
-    return "the group cannot yet take a rescued actor. First upgrade all its replicas to this version of Lockstep (docs/operating/erased-actors.md)"
+    return "the group cannot yet take a rescued actor or a table's entries. First upgrade all its replicas to this version of Lockstep (docs/operating/erased-actors.md)"
   return detail === MALFORMED_STATE
-    ? "the group cannot yet store such data as value classes, Buffers, holes, or shared or frozen objects. First upgrade all its replicas to this version of Lockstep"
+    ? "the group cannot yet store such data as tables, value classes, Buffers, holes, or shared or frozen objects. First upgrade all its replicas to this version of Lockstep"
     : detail
 }
 

@@ -1,14 +1,25 @@
 import { checkActorKey, OPERATOR_STATE_BYTES_MAX, type OperatorCall, rescuedRowOf } from "@lockstep/actor"
-import { ActorError, encode, encodeState, InvalidArgument, isLegacyState, Unsupported } from "@lockstep/core"
+import {
+  ActorError,
+  encode,
+  encodeState,
+  InvalidArgument,
+  isLegacyState,
+  Table,
+  Unsupported,
+} from "@lockstep/core"
 import { Failure, formatBytes, formatCount, formatCountOf } from "@lockstep/operator/text"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
-import { missingClassText } from "./class-fields.ts"
+import { type ClassFields, missingClassText } from "./class-fields.ts"
+import { EntryCheck } from "./entry-check.ts"
+import type { ListedTable } from "./entry-spool.ts"
 import { readRows } from "./input.ts"
-import { inputNameOf, type InputOptions, type InputRow, unreadable } from "./input-row.ts"
+import { type InputEntry, inputNameOf, type InputOptions, type InputRow, unreadable } from "./input-row.ts"
 import { type LiveClass, type LiveProject, problemOfRefusal } from "./live-project.ts"
 import { RowProgress } from "./progress.ts"
 import type { Spool, SpooledRow } from "./spool.ts"
+import { migratedFields } from "./table-migration.ts"
 import { BadValue, type Fields, fieldsOfJson, jsonOfFields, quoted } from "./value.ts"
 
 export interface CheckOptions extends InputOptions {
@@ -22,11 +33,16 @@ export interface CheckOptions extends InputOptions {
 const PROBLEMS_SHOWN_MAX = 20
 /** The check stops after this number of problems. */
 const PROBLEMS_MAX = 10_000
+const CHUNK_ROWS = 1000
 
 /** The first pass of an import. A row that needs the class's code is checked by the replicas, and any other here. */
 export class RowCheck {
   /** The classes of the rows. */
   readonly targets: Array<LiveClass> = []
+  /** The numbers of actors and of entries to write. */
+  readonly counts = { actors: 0, entries: 0 }
+  readonly #spool: Spool
+  readonly #entryChecks = new Map<LiveClass, EntryCheck>()
   readonly #project: LiveProject
   readonly #options: CheckOptions
   readonly #targetsByName = new Map<string, LiveClass>()
@@ -37,13 +53,14 @@ export class RowCheck {
   #badLines = 0
   #exportedClass: string | undefined
 
-  constructor(project: LiveProject, options: CheckOptions) {
+  constructor(project: LiveProject, options: CheckOptions, spool: Spool) {
+    this.#spool = spool
     this.#project = project
     this.#options = options
   }
 
   /** Fills the spool, and returns the number of rows. Names the bad lines, and then throws a `Failure`. */
-  async run(spool: Spool): Promise<number> {
+  async run(): Promise<number> {
     const progress = new RowProgress((count) => `Checked ${count} rows so far`)
     for await (const rows of readRows(this.#options, (line, doubt) => this.#warn(line, doubt))) {
       const [checked, asked] = [Array<SpooledRow>(), Array<Promise<unknown>>()]
@@ -52,21 +69,28 @@ export class RowCheck {
           if ("problem" in row) throw new BadValue(row.problem)
           const name = this.#options.type ?? row.type
           const target = this.#targetsByName.get(name ?? "") ?? (await this.#open(name))
-          checked.push(this.#check(row, target, asked))
+          checkActorKey(target.fields.name, row.key)
+          this.#checkOneSource(row, target)
+          if (row.entry !== undefined && !isFlatRow(row.entry, target.fields))
+            this.#checkEntry(row, row.entry, target)
+          else this.#check(row, target, { checked, asked })
         } catch (cause) {
           this.#reject(row.line, cause)
         }
-      spool.add(checked)
+      for (const check of this.#entryChecks.values())
+        asked.push(check.ask((line, cause) => this.#reject(line, cause)))
       await Promise.all(asked)
+      this.#add(checked)
       progress.add(rows.length)
       if (this.#badLines >= PROBLEMS_MAX)
         throw this.#refusal(`its first ${formatCountOf(progress.count, "row")}`)
     }
-    for (const { first, last, key } of spool.duplicates())
+    for (const { first, last, key } of this.#spool.duplicates())
       this.#note(
         last,
         first === last ? `two rows have the key ${quoted(key)}` : `line ${first} has the same key`,
       )
+    this.#checkTables()
     if (this.#badLines > 0) throw this.#refusal(formatCountOf(progress.count, "row"))
     return progress.count
   }
@@ -83,17 +107,31 @@ export class RowCheck {
     return target
   }
 
-  #check(row: InputRow, target: LiveClass, asked: Array<Promise<unknown>>): SpooledRow {
+  #add(rows: ReadonlyArray<SpooledRow>): void {
+    if (rows.length > 0) this.#spool.add(rows)
+    this.counts.actors += rows.length
+  }
+
+  /** Adds the row to `checked`, at the latest when all that it has `asked` is answered. */
+  #check(
+    row: InputRow,
+    target: LiveClass,
+    { checked, asked }: { readonly checked: Array<SpooledRow>; readonly asked: Array<Promise<unknown>> },
+  ): void {
     const [{ line, key }, declared, options] = [row, target.fields, this.#options]
-    checkActorKey(declared.name, key)
-    this.#checkOneSource(row, target)
+    const index = this.targets.indexOf(target)
     let version = declared.merges || options.ignoreVersion ? 0 : (row.version ?? 0)
     if (version === 0) this.#checkOneVersion(row, target)
     if (version > declared.version)
       throw new BadValue(
         `the row has version ${version}, but ${declared.name} has only ${declared.version}. If the fields fit, pass --ignore-version`,
       )
-    let fields = row.fieldsFor(declared)
+    const sizes = [...(row.tables ?? [])].filter(([name]) => this.#isSelected(name))
+    let fields = withEmptyTables(
+      row.fieldsFor(declared),
+      sizes.map(([name]) => name),
+      declared,
+    )
     if (options.only.length > 0) {
       if (version > 0 && version < declared.version)
         throw new BadValue(
@@ -109,19 +147,23 @@ export class RowCheck {
       verdict.catch(() => undefined) // it is awaited after the chunk
       asked.push(verdict)
     }
+    const list = (present: Fields): void => {
+      if (sizes.length + declared.tables.length === 0) return
+      const tables = sizes.map(([name, size]): ListedTable => {
+        return { name, size, destination: Object.keys(present).find((own) => present[own] === fields[name]) }
+      })
+      this.#spool.entries.addActor([index, key], line, tables)
+    }
     if (row.rescued !== undefined) {
+      if (sizes.length > 0) throw new BadValue("a rescued row cannot have tables")
       if (version === 0 || options.skip?.length)
         throw new BadValue(
           "a rescued row needs its version and all its fields. Omit --only, --skip and --ignore-version",
         )
       ask(checkRescue(row, target))
-      return [
-        line,
-        this.targets.indexOf(target),
-        key,
-        rescuedRowOf(version, fields, row.rescued.idempotencyKeys),
-        "rescued",
-      ]
+      list(fields)
+      checked.push([line, index, key, rescuedRowOf(version, fields, row.rescued.idempotencyKeys), "rescued"])
+      return
     }
     const state = encodeState(fields)
     if (state.length > OPERATOR_STATE_BYTES_MAX)
@@ -130,10 +172,50 @@ export class RowCheck {
       )
     const isLegacy = isLegacyState(state)
     if (declared.merges && !isLegacy) checkTrees(fields)
+    const call: OperatorCall = [options.overwrite ? "overwrite" : "create", state, version]
+    checked.push([line, index, key, encode(call)])
+    if (sizes.length > 0 && version > 0 && version < declared.version)
+      return ask(migratedFields(target, { key, version, fields }).then((present) => list(present ?? fields)))
+    list(fields)
     if (isUnchecked || declared.merges || !isLegacy)
       ask(target.send(key, encode(["check", state, version] satisfies OperatorCall)))
-    const call: OperatorCall = [options.overwrite ? "overwrite" : "create", state, version]
-    return [line, this.targets.indexOf(target), key, encode(call)]
+  }
+
+  #checkEntry({ line, key }: InputRow, entry: InputEntry, target: LiveClass): void {
+    if (!this.#isSelected(entry.table)) return
+    const check = this.#entryChecks.get(target) ?? new EntryCheck(target)
+    this.#entryChecks.set(target, check)
+    const encoded = check.encoded(entry, line, key)
+    const first = this.#spool.entries.addEntry([this.targets.indexOf(target), key], line, encoded)
+    if (first !== undefined) throw new BadValue(`line ${first} has the same entry`)
+    this.counts.entries++
+  }
+
+  /** Compares the entries with what their actors' lines list. An actor without a line gets an empty row. */
+  #checkTables(): void {
+    // A bad line of either kind would show as a mismatch too.
+    const isComplete = this.#badLines === 0
+    const empty = encode(["create", encodeState({}), 0] satisfies OperatorCall)
+    const rows: Array<SpooledRow> = []
+    for (const { actor, name, line, listed, found } of this.#spool.entries.mismatches()) {
+      const { fields } = this.targets[actor[0]] as LiveClass // an entry has listed it
+      if (listed !== undefined) {
+        const problem = `"tables" lists ${formatCountOf(listed, "entry")} for ${quoted(name)}, but the file has ${formatCount(found)}`
+        if (isComplete) this.#note(line, `${problem}. If that is right, correct the number`)
+      } else if (!fields.tables.includes(name))
+        this.#note(line, `${fields.name} has no table ${quoted(name)}`)
+      else if (
+        this.#spool.entries.addActor(actor, line, []) &&
+        rows.push([line, ...actor, empty]) === CHUNK_ROWS
+      )
+        this.#add(rows.splice(0))
+    }
+    this.#add(rows)
+  }
+
+  #isSelected(field: string): boolean {
+    const { only, skip = [] } = this.#options
+    return !skip.includes(field) && (only.length === 0 || only.includes(field))
   }
 
   /** `--class` is easily taken for a filter. */
@@ -186,6 +268,22 @@ export class RowCheck {
       "correct these lines, or leave out a column with --skip; then run the command again",
     )
   }
+}
+
+/** A class may have ordinary fields with the names of an entry's members. */
+function isFlatRow({ table }: InputEntry, { tables, names }: ClassFields): boolean {
+  return !tables.includes(table) && ["table", "entry", "value"].every((name) => names.includes(name))
+}
+
+/** Puts each table where a new actor has it, because the order of fields is part of the state. */
+function withEmptyTables(fields: Fields, tables: ReadonlyArray<string>, { names }: ClassFields): Fields {
+  if (tables.length === 0) return fields
+  const entries = Object.entries(fields)
+  for (const name of tables) {
+    if (Object.hasOwn(fields, name)) throw new BadValue(`${quoted(name)} is in both "state" and "tables"`)
+    entries.splice(names.includes(name) ? names.indexOf(name) : entries.length, 0, [name, new Table()])
+  }
+  return Object.fromEntries(entries)
 }
 
 async function checkRescue({ key, rescued }: InputRow, target: LiveClass): Promise<void> {

@@ -1,14 +1,14 @@
 import {
   ACTOR_ROW_PREFIX,
+  FIRST_TABLE_ID,
   isDeletedRow,
   isTombstone,
   OPERATOR_STATE_BYTES_MAX,
-  type OperatorCall,
   OUTBOX_CLASS,
   parseActorRowId,
   rowContentsOf,
 } from "@lockstep/actor"
-import { decodeState, encode, encodeState, InvalidArgument } from "@lockstep/core"
+import { InvalidArgument, PAGE_TYPE, parsePageKey, tablesIn } from "@lockstep/core"
 import { checkUnblocked } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import { decodeBucket, exportedFieldsOf, modeFromRules, storedDocumentOf } from "@lockstep/replication"
@@ -20,7 +20,9 @@ import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { ClassFields } from "./class-fields.ts"
 import { LiveProject, type ProjectFlags } from "./live-project.ts"
+import { PageSpool } from "./page-spool.ts"
 import { RowProgress } from "./progress.ts"
+import { migratedFields } from "./table-migration.ts"
 import { type Fields, quoted } from "./value.ts"
 
 export interface SnapshotFlags extends ProjectFlags {
@@ -34,6 +36,7 @@ export interface SnapshotActor {
   readonly key: string
   /** Undefined in a mode that merges. */
   readonly version: number | undefined
+  /** A table among them can be read until the next chunk is requested. */
   readonly fields: Fields
 }
 
@@ -85,23 +88,14 @@ export class Snapshot implements AsyncDisposable {
   /** Yields the actors in chunks of bounded size, in no order. Prints its progress and its warnings. */
   async *read(selection: Selection): AsyncGenerator<ReadonlyArray<SnapshotActor>> {
     const progress = new RowProgress((count) => `Actors read so far: ${count}`)
-    let [mode, chunk, size]: [string, Array<SnapshotActor>, number] = ["", [], 0]
-    for await (const record of this.#records(selection)) {
-      if (record._tag === "Group") {
-        mode = record.mode
-        for (const shape of record.shapes) this.classes.set(shape.type, new ClassFields(shape, mode))
-      }
-      if (record._tag !== "Bucket") continue
-      for (const [id, row] of decodeBucket(record.bytes, record.index)) {
-        const name = id.startsWith(ACTOR_ROW_PREFIX) ? parseActorRowId(id) : undefined
-        if (name === undefined || name.type === OUTBOX_CLASS.type) continue
-        if (selection.classes?.includes(name.type) === false || selection.keys?.has(name.key) === false)
-          continue
-        const actor = this.#actorOf(name, mode, row)
-        size += row.length
-        if (selection.isForImport === true && row.length > OPERATOR_STATE_BYTES_MAX)
-          this.#warn(`may be too large for an import into ${name.type}`, name.key)
-        if (actor === undefined || (chunk.push(actor) < CHUNK_ACTORS && size < CHUNK_BYTES)) continue
+    let [chunk, size]: [Array<SnapshotActor>, number] = [[], 0]
+    using pages = new PageSpool()
+    for await (const actors of this.#actors(selection, pages)) {
+      for (const [actor, bytes] of actors) {
+        size += bytes
+        if (selection.isForImport === true && bytes > OPERATOR_STATE_BYTES_MAX)
+          this.#warn(`may be too large for an import into ${actor.type}`, actor.key)
+        if (chunk.push(actor) < CHUNK_ACTORS && size < CHUNK_BYTES) continue
         yield await this.#migrated(chunk)
         progress.add(chunk.length)
         ;[chunk, size] = [[], 0]
@@ -114,6 +108,46 @@ export class Snapshot implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#source instanceof LiveProject) await this.#source[Symbol.asyncDispose]()
+  }
+
+  /** Yields each actor with the size of its row. Those with pages come last, once all pages have arrived. */
+  async *#actors(
+    selection: Selection,
+    pages: PageSpool,
+  ): AsyncGenerator<Iterable<readonly [SnapshotActor, number]>> {
+    const isSelected = ({ type, key }: Pick<SnapshotActor, "type" | "key">): boolean =>
+      selection.classes?.includes(type) !== false && selection.keys?.has(key) !== false
+    let mode = ""
+    for await (const record of this.#records(selection)) {
+      if (record._tag === "Group") {
+        mode = record.mode
+        for (const shape of record.shapes) this.classes.set(shape.type, new ClassFields(shape, mode))
+      }
+      if (record._tag !== "Bucket") continue
+      yield decodeBucket(record.bytes, record.index)
+        .entries()
+        .flatMap(([id, row]) => {
+          const name = id.startsWith(ACTOR_ROW_PREFIX) ? parseActorRowId(id) : undefined
+          if (name === undefined || name.type === OUTBOX_CLASS.type) return []
+          if (name.type === PAGE_TYPE) {
+            const page = parsePageKey(name.key)
+            if (page.tree >= FIRST_TABLE_ID && isSelected(page)) pages.addPage(name.key, row)
+            return []
+          }
+          const actor = isSelected(name) ? this.#actorOf(name, mode, row) : undefined
+          if (actor === undefined) return []
+          if (tablesIn(actor.fields).every(([, { contents }]) => contents.tree === undefined))
+            return [[actor, row.length] as const]
+          pages.addActor(name, row)
+          return []
+        })
+    }
+    yield pages.actors().flatMap(([name, row]) => {
+      const stored = rowContentsOf(row)
+      if (!("fields" in stored)) return []
+      for (const [, table] of tablesIn(stored.fields)) table.binding = pages.bindingOf(name)
+      return [[{ ...name, ...stored }, row.length] as const]
+    })
   }
 
   async *#records({ classes }: Selection): AsyncGenerator<ArchiveRecord> {
@@ -172,11 +206,8 @@ export class Snapshot implements AsyncDisposable {
     try {
       const api = this.#migrator?.find(type)
       const live = api && (await this.#migrator?.open(api))
-      const state = await live?.send(
-        key,
-        encode(["check", encodeState(actor.fields), version] satisfies OperatorCall),
-      )
-      if (state instanceof Uint8Array) return { type, key, version: api?.version, fields: decodeState(state) }
+      const fields = live && (await migratedFields(live, { ...actor, version }))
+      if (fields !== undefined) return { type, key, version: api?.version, fields }
     } catch (cause) {
       if (!(cause instanceof InvalidArgument) && this.#migrator !== undefined) {
         this.#migrator = undefined

@@ -1,5 +1,6 @@
 import { decode, encode } from "@lockstep/core"
 import { openSqlite } from "@lockstep/runtime"
+import { EntrySpool } from "./entry-spool.ts"
 
 /** A checked row. `target` is the index of its class, and `bytes` an encoded `OperatorCall` or a rescued row. */
 export type SpooledRow = readonly [
@@ -15,6 +16,7 @@ export type SpooledRow = readonly [
  * database has no name, and vanishes with the process.
  */
 export class Spool implements Disposable {
+  readonly entries = new EntrySpool()
   readonly #database = openSqlite("")
   readonly #insert
 
@@ -44,6 +46,7 @@ export class Spool implements Disposable {
   }
 
   [Symbol.dispose](): void {
+    this.entries[Symbol.dispose]()
     this.#database.close()
   }
 }

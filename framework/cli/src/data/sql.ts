@@ -6,7 +6,7 @@ import { OutputLost } from "../standard-streams.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
 import { FieldSamples } from "./field-samples.ts"
-import { writeOutput } from "./output.ts"
+import { writeAll, writeOutput } from "./output.ts"
 import { csvOf, isNumeric, jsonOf, type Row, textOf } from "./result-formats.ts"
 import { Snapshot, type SnapshotFlags } from "./snapshot.ts"
 import { confineQuery, isConsoleQuery } from "./sql-process.ts"
@@ -72,7 +72,7 @@ async function isSqliteFile(file: string): Promise<boolean> {
   }
 }
 
-/** Loads the classes whose names the query contains, or else all. */
+/** Loads the classes whose names the query contains, or else all. Loads only the entries of the tables that it names. */
 async function load(
   database: DatabaseSync,
   options: SqlOptions,
@@ -88,7 +88,7 @@ async function load(
     options.csv || options.json || isConsoleQuery()
       ? withLossWarnings(actors, snapshot, { query: text, isJson: options.json })
       : actors
-  await writeTables(database, snapshot, samples?.observe(chunks) ?? chunks, classes)
+  await writeTables(database, snapshot, samples?.observe(chunks) ?? chunks, classes, text)
 }
 
 function* rowsOf(statement: StatementSync, limit: number): Generator<Row> {
@@ -100,17 +100,6 @@ function* rowsOf(statement: StatementSync, limit: number): Generator<Row> {
       return printStderr(`Only the first ${formatCountOf(limit, "row")}. For more, pass --limit.`)
     yield Object.values(row)
   }
-}
-
-async function writeAll(parts: Iterable<string>): Promise<void> {
-  let text = ""
-  for (const part of parts) {
-    text += part
-    if (text.length < 64 * 1024) continue
-    await writeOutput(text)
-    text = ""
-  }
-  await writeOutput(text)
 }
 
 /** Columns of numbers are aligned to the right. */

@@ -4,7 +4,7 @@ import { printable } from "../terminal.ts"
 import type { ClassFields } from "./class-fields.ts"
 import { annotationsOf } from "./exact-state.ts"
 import type { Snapshot, SnapshotActor } from "./snapshot.ts"
-import { type Fields, hasInstance, jsonOfFields, quoted, typeOf } from "./value.ts"
+import { type Fields, hasInstance, jsonOfFields, quoted, splitTables, typeOf } from "./value.ts"
 
 /** Passes the actors on, and warns once for each class whose table lacks something in a column that `query` may show. */
 export async function* withLossWarnings(
@@ -18,8 +18,9 @@ export async function* withLossWarnings(
   const [text, warned] = [query.toLowerCase(), new Set<string>()]
   const showsAll = /(select|distinct|all|[,.])\s*\*/.test(text)
   for await (const chunk of chunks) {
-    for (const { type, key, fields } of chunk) {
+    for (const { type, key, fields: all } of chunk) {
       if (warned.has(type)) continue
+      const fields = splitTables(all).plain
       const shown = showsAll
         ? fields
         : Object.fromEntries(Object.entries(fields).filter(([name]) => text.includes(name.toLowerCase())))

@@ -1,4 +1,4 @@
-import { OpaqueValue } from "@lockstep/core"
+import { OpaqueValue, Table, type TableKey } from "@lockstep/core"
 import {
   InvalidJson,
   type Json,
@@ -28,6 +28,19 @@ export function describeType(type: string): string {
   if (type === "null" || type === "undefined") return type
   if (type.endsWith(" value")) return `{"$value":["${type.split(" ")[0]}",…]}`
   return /^[AOi]/.test(type) ? `an ${type.toLowerCase()}` : `a ${type}`
+}
+
+/** Separates an actor's tables from its other fields. */
+export function splitTables(fields: Fields): {
+  readonly plain: Fields
+  readonly tables: ReadonlyArray<readonly [name: string, table: Table<TableKey, unknown>]>
+} {
+  if (!Object.values(fields).some((value) => value instanceof Table)) return { plain: fields, tables: [] }
+  const entries = Object.entries(fields)
+  return {
+    plain: Object.fromEntries(entries.filter(([, value]) => !(value instanceof Table))),
+    tables: entries.flatMap(([name, value]) => (value instanceof Table ? [[name, value] as const] : [])),
+  }
 }
 
 /** Returns the JSON form of each field, unfolded into a tree. */

@@ -15,7 +15,8 @@ export function formatBytes(bytes: number): string {
 
 /** Returns a count with its noun, such as "1 batch" or "2 batches". */
 export function formatCountOf(count: number, noun: string): string {
-  return `${formatCount(count)} ${noun}${count === 1 ? "" : noun.endsWith("ch") ? "es" : "s"}`
+  const plural = noun.endsWith("ch") ? `${noun}es` : `${noun.replace(/(?<=[^aeiou])y$/, "ie")}s`
+  return `${formatCount(count)} ${count === 1 ? noun : plural}`
 }
 
 /** Compares names in natural order: r2 sorts before r10. */
