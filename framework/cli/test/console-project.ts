@@ -1,6 +1,6 @@
 /** A small shop for the console's tests. On r2, a wallet rounds its fee differently. */
 export const SHOP = `
-import { type ActorContext, ActorError, Command, crdt, multiMaster, PNCounter, Query, Replicated, stateMachine, type Steps, Workflow, type WorkflowContext } from "lockstep"
+import { type ActorContext, ActorError, Command, crdt, multiMaster, PNCounter, Query, Replicated, stateMachine, type Steps, Table, Workflow, type WorkflowContext } from "lockstep"
 import * as z from "zod"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
@@ -105,5 +105,17 @@ export class Likes {
   }
 }
 
-export const actors = [Wallet, Order, Visitor, Likes]
+@Replicated({ name: "shop/Shelf", version: 1, mode })
+export class Shelf {
+  aisle = "north"
+  stock = new Table<[string, number], { count: number; price: number; note: string }>()
+  returns = new Table<number, string>()
+
+  @Command()
+  fill(brand: string, count: number): void {
+    for (let i = 0; i < count; i++) this.stock.set([brand, i], { count: i % 7, price: 250 + i, note: i === 2 ? brand : "" })
+  }
+}
+
+export const actors = [Wallet, Order, Visitor, Likes, Shelf]
 `

@@ -106,6 +106,23 @@ describe.skipIf(
     await expectAccessible("actor")
   })
 
+  it("pages through a table, whose keys and values stay text", async () => {
+    await call("Shelf", "a", "fill", HOSTILE, 4)
+    await call("Shelf", "a", "fill", "acme", 1500)
+    await page.goto(`${url}actor?class=shop/Shelf&key=a`)
+    await expectText("Table stock", "1,504 entries")
+    await expectText("Table returns", "The table is empty.")
+    expect(await region("Table stock").textContent()).toContain(SHOWN.slice(1))
+    expect(await page.locator("main img, main script").count()).toBe(0)
+    await expectAccessible("table")
+    await follow(/^Next$/)
+    await expectText("Table stock", '["acme", 35]')
+    expect(await rows("Table stock")).toHaveLength(20)
+    await expectAccessible("table-next")
+    await follow(/^First$/)
+    await expectText("Table stock", '["acme", 0]')
+  })
+
   it("builds fields from the schema, names a wrong argument, and shows a method's own error", async () => {
     await openWallet("grace", "reward")
     await page.getByLabel("points").fill("9007199254740993")

@@ -33,6 +33,8 @@ import {
   primaryBackup,
   Replicated,
   stateMachine,
+  Table,
+  type TableKey,
 } from "lockstep"
 import { YDoc } from "lockstep/yjs"
 import { afterAll, assert, beforeAll, describe, expect, it } from "vitest"
@@ -402,5 +404,116 @@ describe("the evidence of a dissent", { timeout: 120_000 }, () => {
     expect(
       readdirSync(join(dataRoot, "split/r0")).filter((file) => file.includes("dissent")).length,
     ).toBeLessThanOrEqual(16)
+  })
+})
+
+/** Its entries depend on `percent`. With 20,000 of them, the evidence of a dissent holds only a small part. */
+function stockOf(mode: Parameters<typeof Replicated>[0]["mode"], percent = 19) {
+  @Replicated({ name: "Stock", version: 1, mode })
+  class Stock {
+    name = "north"
+    items = new Table<number, { tax: number }>()
+    notes = new Table<[string, number], string>()
+    @Command() fill(count: number): void {
+      for (let i = 0; i < count; i++) this.items.set(i, { tax: 0 })
+    }
+    @Command() tax(item: number): number {
+      this.items.set(item, { tax: percent })
+      return percent
+    }
+    @Command() append(): number {
+      return this.tax(this.items.size + percent)
+    }
+    @Command() taxSilently(): void {
+      this.tax(this.items.size / 2)
+    }
+    @Command() note(count: number, length: number): void {
+      for (let i = 0; i < count; i++) this.notes.set(["a", i], "x".repeat(length))
+    }
+  }
+  return Stock
+}
+
+describe("a table", { timeout: 120_000 }, () => {
+  const Stock = stockOf(VOTING)
+  const withWrongTax = (replica: string): ActorClass => (replica === "r2" ? stockOf(VOTING, 21) : Stock)
+  const differenceAt = (path: string, common: string, own: string) => ({
+    path,
+    values: [
+      { replicas: ["r0", "r1"], text: common },
+      { replicas: ["r2"], text: own },
+    ],
+  })
+
+  it.each([
+    ["voting-table", VOTING],
+    ["primary-table", primaryBackup({ replication: "synchronous", replicas: 3 })],
+  ])("is shown page by page in the group %s", async (name, mode) => {
+    const Own = stockOf(mode)
+    const settings = { partitions: 2, checkpointEveryBatches: 2, options: { actorBytesMax: 1 } }
+    await using group = await startGroup(name, () => Own, settings)
+    const { client, inspector, hosts } = group
+    await client.actor(Own, "a").fill(20_000)
+    await client.actor(Own, "a").note(30, 60_000)
+    const read = async (table?: Parameters<typeof inspector.actor>[2]) =>
+      copiesOf(await inspector.actor("Stock", "a", table))[2]
+    await expect.poll(async () => (await read())?.tables?.["notes"]?.size, POLL).toBe(30)
+    const entries = (from: number) => Array.from({ length: 20 }, (_, i) => [from + i, { tax: 0 }])
+    const first = await read()
+    expect(first?.fields).toEqual({ name: "north" })
+    expect(first?.tables?.["items"]).toEqual({ size: 20_000, entries: entries(0), hasMore: true })
+    expect((await read({ name: "items", after: 19_979 }))?.tables?.["items"]).toEqual({
+      size: 20_000,
+      entries: entries(19_980),
+      hasMore: false,
+    })
+    const notes: Array<readonly [TableKey, unknown]> = []
+    for (let hasMore = true; hasMore;) {
+      const page = (await read({ name: "notes", after: notes.at(-1)?.[0] }))?.tables?.["notes"]
+      assert(page !== undefined && page.entries.length < 10)
+      notes.push(...page.entries)
+      hasMore = page.hasMore
+    }
+    expect(notes).toEqual(Array.from({ length: 30 }, (_, i) => [["a", i], "x".repeat(60_000)]))
+    expect((await inspector.keys("Stock")).keys).toEqual(["a"])
+    for (const { status } of hosts.values()) expect(status.reduce((sum, one) => sum + one.actors, 0)).toBe(1)
+  })
+
+  it("shows the entries in which a call has made it differ", async () => {
+    await using group = await startGroup("taxed", withWrongTax, { checkpointEveryBatches: 1_000_000 })
+    const { client, inspector } = group
+    const latest = async () => {
+      const [listed] = (await inspector.dissents()).dissents
+      return listed && (await inspector.dissent(listed))?.actors
+    }
+    for (const key of ["a", "b"]) await client.actor(Stock, key).fill(20_000)
+    await client.actor(Stock, "a").tax(12_345)
+    const taxed = { verdict: "diverged", differences: [differenceAt("items.get(12345).tax", "19", "21")] }
+    await expect.poll(latest, POLL).toMatchObject([taxed])
+    expect(await inspector.actor("Stock", "a", { name: "items", after: 12_340 })).toMatchObject(taxed)
+    await client.actor(Stock, "b").append()
+    const differences = [
+      differenceAt("items.get(20019)", "{ tax: 19 }", "(missing)"),
+      differenceAt("items.get(20021)", "(missing)", "{ tax: 21 }"),
+    ]
+    await expect.poll(latest, POLL).toMatchObject([{ key: "b", differences }])
+  })
+
+  it("is reported under its actor if only one of its pages differs in a checkpoint", async () => {
+    await using group = await startGroup("paged", withWrongTax, { checkpointEveryBatches: 4 })
+    const { client, inspector } = group
+    await client.actor(Stock, "a").fill(20_000)
+    await client.actor(Stock, "a").taxSilently()
+    for (let i = 0; i < 4; i++) await client.actor(Stock, "other").fill(1)
+    const latest = async () => {
+      const [listed] = (await inspector.dissents()).dissents
+      return listed && (await inspector.dissent(listed))
+    }
+    const differences = [differenceAt("items.get(10000).tax", "19", "21")]
+    await expect.poll(latest, POLL).toMatchObject({
+      kind: "checkpoint",
+      actors: [{ type: "Stock", key: "a", verdict: "diverged", differences }],
+      notes: ["The state of r2 differs from the state that a quorum has attested."],
+    })
   })
 })

@@ -1,4 +1,4 @@
-import { encodeState, OpaqueValue } from "@lockstep/core"
+import { encodeState, OpaqueValue, Table, type TableKey } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { snapshotOfStored } from "../../runtime/src/inspection/actor-snapshot.ts"
 import { GRAPHS } from "../../testing/src/workloads/odd-values.ts"
@@ -14,7 +14,11 @@ function copy(
 ): ReplicaSnapshot {
   const { "lockstep/answers": reserved, ...own }: { "lockstep/answers"?: Uint8Array } = fields
   const row = Buffer.concat([Buffer.of(version, 0), encodeState(own, undefined, { reserved })])
-  return { ...snapshotOfStored({ type: "Cart", key: "ada" }, row, bytesMax), replica, position }
+  return {
+    ...snapshotOfStored({ type: "Cart", key: "ada" }, { read: () => row }, bytesMax, { _tag: "Page" }),
+    replica,
+    position,
+  }
 }
 
 function diff(a: object, b: object, options = {}): ReadonlyArray<string> {
@@ -67,6 +71,48 @@ describe("the diff of two copies", () => {
     expect(diff({ items, n: 1 }, { items: items.with(999, ""), n: 1 }, options)).toEqual([
       expect.stringMatching(/^items \(beyond the part shown\): digest/),
     ])
+  })
+})
+
+describe("the diff of two tables", () => {
+  const table = (...entries: ReadonlyArray<readonly [TableKey, unknown]>) => ({ t: new Table(entries) })
+
+  it("names the size, and each entry that differs", () => {
+    expect(diff(table([["a", 1], { n: 1 }], ["b", 0]), table([["a", 1], { n: 2 }]))).toEqual([
+      "t.size: 2 | 1",
+      't.get("b"): 0 | (missing)',
+      "t.get([ 'a', 1 ]).n: 1 | 2",
+    ])
+  })
+
+  it("shows an instance of a value class without the class", () => {
+    const [a, b] = [table([1, new OpaqueValue("D", "1")]), table([1, new OpaqueValue("D", "2")])]
+    expect(diff(a, b)).toEqual(["t.get(1): D('1') | D('2')"])
+  })
+
+  it("misses no difference in the end of a large value", () => {
+    const start = "x".repeat(60_000)
+    expect(diff(table([1, `${start}a`]), table([1, `${start}b`]))).toEqual([
+      expect.stringMatching(/^t.get\(1\) \(beyond the part shown\)/),
+    ])
+  })
+
+  it("invents no difference where one copy shows fewer entries", () => {
+    const entries = Array.from({ length: 30 }, (_, i) => [i, 0] as const)
+    expect(diff(table(...entries), table(...entries.slice(1)))).toEqual([
+      "t.size: 30 | 29",
+      "t.get(0): 0 | (missing)",
+    ])
+  })
+
+  it("names a differing page of idempotency keys, though the rows are equal", () => {
+    const copies = ["r0", "r1"].map((replica) =>
+      Object.assign(copy(replica, { n: 1 }), { pages: [{ tree: 0, page: 3, digest: replica }] }),
+    )
+    expect(compareCopies(copies, [])).toMatchObject({
+      verdict: "diverged",
+      differences: [{ path: "(results kept for idempotency keys), page 0.3" }],
+    })
   })
 })
 

@@ -70,7 +70,13 @@ export {
 } from "./reports/activity-report.ts"
 export type { HostStatus, ReignReport } from "./reports/deprecated-names.ts"
 export type { HostEvent } from "./reports/host-event.ts"
-export type { ActorSnapshot, Evidence, InspectionAnswers, InspectionQuestion } from "./reports/inspection.ts"
+export type {
+  ActorSnapshot,
+  Evidence,
+  FieldSnapshot,
+  InspectionAnswers,
+  InspectionQuestion,
+} from "./reports/inspection.ts"
 export type { MessagingReport } from "./reports/messaging-report.ts"
 export type { Offer, OfferedCheckpoint } from "./reports/offer.ts"
 export {

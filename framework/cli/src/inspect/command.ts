@@ -1,6 +1,6 @@
 import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
-import { addressFlags, jsonFlag, wholeNumberFlag } from "../flags.ts"
+import { addressFlags, jsonFlag, optionalFlag, wholeNumberFlag } from "../flags.ts"
 import { toCommandHandler } from "../subcommand.ts"
 
 export const inspectCommand = Command.make(
@@ -8,6 +8,8 @@ export const inspectCommand = Command.make(
   {
     type: Argument.String("class").pipe(Argument.withDescription("The actor's class"), Argument.optional),
     key: Argument.String("key").pipe(Argument.withDescription("The actor's key"), Argument.optional),
+    table: optionalFlag("table", "Show only this field of the actor, which is a table"),
+    after: optionalFlag("after", "With --table: continue after the entry with this key, written as JSON"),
     dissents: Flag.Boolean("dissents").pipe(
       Flag.withDescription("Show the evidence of the replicas' disagreements, instead of an actor"),
       Flag.withDefault(false),

@@ -1,5 +1,11 @@
-import { type ActorInspection, type DissentInspection, openInspector } from "@lockstep/operator/readers"
-import { Failure } from "@lockstep/operator/text"
+import {
+  type ActorInspection,
+  type DissentInspection,
+  type Inspector,
+  openInspector,
+  parseTableKey,
+} from "@lockstep/operator/readers"
+import { Failure, quoteForShell } from "@lockstep/operator/text"
 import { type Address, type AddressFlags, resolveAddress } from "../deployment/address.ts"
 import { findClass, withProject } from "../deployment/running-project.ts"
 import { printable } from "../terminal.ts"
@@ -9,6 +15,8 @@ import { formatActor, formatDissent } from "./terminal.ts"
 interface InspectOptions extends AddressFlags {
   readonly type: string | undefined
   readonly key: string | undefined
+  readonly table: string | undefined
+  readonly after: string | undefined
   readonly dissents: boolean
   readonly last: number
   readonly json: boolean
@@ -16,7 +24,7 @@ interface InspectOptions extends AddressFlags {
 
 /** Runs `lockstep inspect`. */
 export async function inspect(options: InspectOptions): Promise<void> {
-  const { type, key, dissents } = options
+  const { type, key, table, after, dissents } = options
   if (dissents && type === undefined) return await showDissents(resolveAddress(options, "operator"), options)
   if (dissents || type === undefined || key === undefined)
     throw new Failure(
@@ -24,12 +32,46 @@ export async function inspect(options: InspectOptions): Promise<void> {
       "name either an actor, by its class and key, or --dissents.",
       "lockstep inspect Class key, or lockstep inspect --dissents",
     )
-  const actor = await inspectActor(resolveAddress(options, "operator"), { type, key })
-  printLines(options.json ? [JSON.stringify(actor)] : formatActor(actor))
+  if (after !== undefined && table === undefined)
+    throw new Failure("usage", "--after needs the name of a table.", "add --table FIELD")
+  const cursor =
+    table === undefined
+      ? undefined
+      : { name: table, after: after === undefined ? undefined : parseTableKey(after) }
+  const actor = await inspectActor(resolveAddress(options, "operator"), { type, key, cursor })
+  const command = commandOf({ ...options, type, key })
+  const present = actor.replicas.flatMap((copy) => ("fields" in copy ? copy : []))
+  if (
+    table !== undefined &&
+    present.length > 0 &&
+    !present.some(({ tables = {} }) => Object.hasOwn(tables, table))
+  )
+    throw new Failure(
+      "usage",
+      `the actor has no table ${JSON.stringify(table)}.`,
+      command ?? "leave out --table",
+    )
+  printLines(options.json ? [JSON.stringify(actor)] : formatActor(actor, { command, table }))
   if (actor.verdict === "unknown")
     throw new Failure("failed", "no replica has shown the actor.", "lockstep status")
   if (actor.verdict === "diverged")
     throw new Failure("diverged", "the actor's copies have diverged.", "lockstep inspect --dissents")
+}
+
+/** Returns the command that shows the actor again, unless its key would not survive printing and parsing. */
+function commandOf(
+  options: AddressFlags & { readonly type: string; readonly key: string },
+): string | undefined {
+  const { type, key, manifest, servers, group, keyFile, caFile } = options
+  const flags = Object.entries({ manifest, servers, group, "key-file": keyFile, "ca-file": caFile })
+  const words = [
+    type,
+    key,
+    ...flags.flatMap(([name, value]) => (value === undefined ? [] : [`--${name}`, value])),
+  ]
+  return key.startsWith("-") || printable(key) !== key
+    ? undefined
+    : `lockstep inspect ${words.map(quoteForShell).join(" ")}`
 }
 
 /**
@@ -38,7 +80,11 @@ export async function inspect(options: InspectOptions): Promise<void> {
  */
 function inspectActor(
   address: Address,
-  { type, key }: { readonly type: string; readonly key: string },
+  {
+    type,
+    key,
+    cursor,
+  }: { readonly type: string; readonly key: string; readonly cursor: Parameters<Inspector["actor"]>[2] },
 ): Promise<ActorInspection> {
   const read = async ({
     group,
@@ -48,7 +94,7 @@ function inspectActor(
     readonly name: string
   }): Promise<ActorInspection> => {
     await using inspector = await openInspector({ ...address.options, group })
-    return await inspector.actor(name, key)
+    return await inspector.actor(name, key, cursor)
   }
   return withProject(address, async (client) => {
     const { classes, groups } = client.api

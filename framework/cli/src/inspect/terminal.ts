@@ -3,16 +3,26 @@ import type {
   ActorCopy,
   ActorInspection,
   DissentInspection,
+  InspectedTable,
   JsonForm,
   ReplicaValue,
 } from "@lockstep/operator/readers"
+import { formatCountOf, quoteForShell } from "@lockstep/operator/text"
 import { shownValueOf } from "@lockstep/runtime/dynamic"
 
 // The lines hold users' text, so pass them through `printable`.
 
+interface Paging {
+  /** The command that shows the actor. */
+  readonly command?: string | undefined
+  /** The table that is shown instead of the whole actor. */
+  readonly table?: string | undefined
+}
+
 /** Returns the lines that show an actor. Replicas with equal copies share one section. */
-export function formatActor(inspection: ActorInspection): ReadonlyArray<string> {
-  const copies = inspection.replicas.filter((copy) => "bytes" in copy)
+export function formatActor(inspection: ActorInspection, paging: Paging = {}): ReadonlyArray<string> {
+  const hidden = paging.table === undefined ? {} : { fields: {}, timers: [], events: [] }
+  const copies = inspection.replicas.flatMap((copy) => ("bytes" in copy ? { ...copy, ...hidden } : []))
   const sections = Map.groupBy(copies, (copy) =>
     JSON.stringify({ ...copy, replica: 0, position: 0, bytes: 0 }),
   )
@@ -21,7 +31,7 @@ export function formatActor(inspection: ActorInspection): ReadonlyArray<string> 
     ...formatComparison(inspection),
     ...[...sections.values()].flatMap((equal) => {
       const [copy, names] = [equal[0], equal.map(({ replica }) => replica).join(", ")]
-      return copy === undefined ? [] : formatCopy(names, copy)
+      return copy === undefined ? [] : formatCopy(names, copy, paging)
     }),
   ]
 }
@@ -63,8 +73,8 @@ function formatComparison({
   ]
 }
 
-function formatCopy(names: string, copy: ActorCopy): ReadonlyArray<string> {
-  const { status, version, fields = {}, timers, events, truncated } = copy
+function formatCopy(names: string, copy: ActorCopy, paging: Paging): ReadonlyArray<string> {
+  const { status, version, fields = {}, tables = {}, timers, events, truncated } = copy
   if (status === "absent" && timers.length + events.length === 0) return []
   const facts = [status === "present" ? [] : status, version === undefined ? [] : `version ${version}`].flat()
   const timerLines = timers.map(({ name, method, args, dueMs, everyMs }) => {
@@ -78,17 +88,40 @@ function formatCopy(names: string, copy: ActorCopy): ReadonlyArray<string> {
   return [
     "",
     `State on ${names}${facts.length > 0 ? ` (${facts.join(", ")})` : ""}`,
-    ...indent(Object.entries(fields).flatMap(([name, value]) => formatField(name, value))),
+    ...indent(Object.entries(fields).flatMap(([name, value]) => formatField(`${name}:`, value))),
+    ...indent(
+      Object.entries(tables).flatMap(([name, table]) =>
+        name === (paging.table ?? name) ? formatTable(name, table, paging) : [],
+      ),
+    ),
     ...(timers.length > 0 ? ["Timers", ...indent(timerLines)] : []),
     ...(events.length > 0 ? ["Events", ...indent(eventLines)] : []),
     ...truncated,
   ]
 }
 
+function formatTable(
+  name: string,
+  { size, entries, hasMore }: InspectedTable,
+  { command }: Paging,
+): ReadonlyArray<string> {
+  const after = JSON.stringify(entries.at(-1)?.[0] ?? "")
+  // A separate negative number would be taken for a flag.
+  const flags = `--table ${quoteForShell(name)} --after${after.startsWith("-") ? "=" : " "}${quoteForShell(after)}`
+  return [
+    `${name}: Table with ${formatCountOf(size, "entry")}`,
+    ...indent([
+      ...entries.flatMap(([key, value]) => formatField(`${JSON.stringify(key)} =>`, value)),
+      ...(hasMore ? [`Next: ${command ?? "repeat the command with"} ${flags}`] : []),
+      ...(size > 0 && entries.length === 0 ? ["No entry follows."] : []),
+    ]),
+  ]
+}
+
 /** `inspect` escapes the line breaks in values, so those that remain are its own. */
-function formatField(name: string, value: JsonForm): ReadonlyArray<string> {
+function formatField(label: string, value: JsonForm): ReadonlyArray<string> {
   const [first, ...rest] = textOf(value, 100).split("\n")
-  return [`${name}: ${first}`, ...rest]
+  return [`${label} ${first}`, ...rest]
 }
 
 function formatValues(values: ReadonlyArray<ReplicaValue>): ReadonlyArray<string> {

@@ -1,5 +1,10 @@
-import type { ActorCopy, ActorInspection } from "@lockstep/operator/readers"
-import { formatBytes, formatCount } from "@lockstep/operator/text"
+import {
+  type ActorCopy,
+  type ActorInspection,
+  type InspectedTable,
+  parseTableKey,
+} from "@lockstep/operator/readers"
+import { formatBytes, formatCount, formatCountOf } from "@lockstep/operator/text"
 import type { ApiClass } from "lockstep/dynamic"
 import { callTable } from "../call-table.ts"
 import { copiesOf, differenceTable, unreadNotices } from "../comparison.ts"
@@ -9,6 +14,7 @@ import {
   code,
   emptyState,
   formatDuration,
+  idOf,
   quiet,
   link,
   live,
@@ -27,17 +33,29 @@ import { callPanel } from "./call-panel.ts"
 import { actorRunsCard } from "./runs.ts"
 
 const CALLS_MAX = 10
+const ENTRY_NODES_MAX = 300
 
 /** Shows an actor's state, timers, events, runs and calls, and the form that calls it. */
 export async function actorView(sources: Sources, query: Query): Promise<View> {
   const { class: type = "", key = "" } = query
   const described = await sources.classOf(type)
   if (key === "") throw new NotFound("The address names no key.")
-  const inspection = sources.inspector(described.group).then((inspector) => inspector.actor(type, key))
+  const { table: name, after } = query
+  const inspection = sources
+    .inspector(described.group)
+    .then((inspector) =>
+      inspector.actor(
+        type,
+        key,
+        name === undefined
+          ? undefined
+          : { name, after: after === undefined ? undefined : parseTableKey(after) },
+      ),
+    )
   const [state, runs, activity] = await Promise.all([
     orFailure(
       "The state",
-      inspection.then((found) => contentsOf(found, described, query["replica"])),
+      inspection.then((found) => contentsOf(found, described, query)),
     ),
     orFailure("The runs", actorRunsCard(sources, described, key)),
     sources.activity.peek(),
@@ -68,7 +86,7 @@ export async function actorView(sources: Sources, query: Query): Promise<View> {
 function contentsOf(
   inspection: ActorInspection,
   { messaging }: ApiClass,
-  replica: string | undefined,
+  { replica = "", table: paged = "", after = "" }: Query,
 ): Content {
   const { verdict, summary, differences } = inspection
   const copies = copiesOf(inspection)
@@ -76,7 +94,7 @@ function contentsOf(
   if (copy === undefined) return card("State", [notice("warn", summary), unreadNotices(inspection.replicas)])
   const tabs = copies.map(
     (one) =>
-      markup`<a href="${linkToActor(inspection, { replica: one.replica })}" aria-current="${String(one === copy)}">${one.replica}</a>`,
+      markup`<a href="${linkToActor(inspection, { replica: one.replica, table: paged, after })}" aria-current="${String(one === copy)}">${one.replica}</a>`,
   )
   const state = [
     verdict !== "equal" && [
@@ -94,6 +112,12 @@ function contentsOf(
   return [
     card("State", state, agreement),
     differences.length > 0 && card("Differences", differenceTable(inspection)),
+    Object.entries(copy.tables ?? {}).map(([name, shown]) =>
+      tableCard(name, shown, {
+        isFirst: name !== paged || after === "",
+        linkWith: (to) => linkToActor(inspection, { replica, ...to }),
+      }),
+    ),
     messaging && [timersOf(copy), eventsOf(copy)],
   ]
 }
@@ -101,7 +125,9 @@ function contentsOf(
 /** Returns the copy that most replicas hold, and among those the most advanced. */
 function commonCopyOf(copies: ReadonlyArray<ActorCopy>): ActorCopy | undefined {
   const advancedFirst = copies.toSorted((a, b) => (b.position ?? 0) - (a.position ?? 0))
-  const alike = Map.groupBy(advancedFirst, ({ status, fields }) => JSON.stringify([status, fields]))
+  const alike = Map.groupBy(advancedFirst, ({ status, fields, tables }) =>
+    JSON.stringify([status, fields, tables]),
+  )
   return [...alike.values()].toSorted((a, b) => b.length - a.length)[0]?.[0]
 }
 
@@ -110,6 +136,7 @@ function stateOf({
   status,
   detail,
   fields,
+  tables,
   truncated,
   version,
   bytes,
@@ -123,7 +150,7 @@ function stateOf({
     )
   const figures = [
     version !== undefined && `Version ${version}`,
-    formatBytes(bytes),
+    `${formatBytes(bytes)}${tables === undefined ? "" : " without tables"}`,
     position !== undefined && `position ${formatCount(position)}`,
   ]
   return [
@@ -132,10 +159,39 @@ function stateOf({
     truncated.map((sentence) => notice("plain", sentence)),
     fields &&
       (Object.keys(fields).length === 0
-        ? remark("The actor has no fields.")
+        ? remark(tables === undefined ? "The actor has no fields." : "The actor has only tables.")
         : markup`<div id="fields" class="padded">${fieldsTree(fields)}</div>`),
     markup`<p class="foot">${figures.filter((figure) => figure !== false).join(" · ")}</p>`,
   ]
+}
+
+function tableCard(
+  name: string,
+  { size, entries, hasMore }: InspectedTable,
+  {
+    isFirst,
+    linkWith,
+  }: { readonly isFirst: boolean; readonly linkWith: (query: Record<string, string>) => string },
+): Markup {
+  const title = `Table ${name}`
+  const rows = entries.map(([key, value]) => ({
+    id: `${title} ${JSON.stringify(key)}`,
+    cells: [jsonTree(key), jsonTree(value, ENTRY_NODES_MAX)],
+  }))
+  const turn = (text: string, to: Record<string, string>): Markup =>
+    markup`<a class="button" href="${linkWith(to)}#${idOf(title)}-card">${text}</a>`
+  const turns = [
+    !isFirst && turn("First", {}),
+    hasMore && turn("Next", { table: name, after: JSON.stringify(entries.at(-1)?.[0]) }),
+  ]
+  const content = [
+    rows.length > 0
+      ? markup`<div class="entries">${table(title, ["Key", "Value"], rows)}</div>`
+      : remark(size === 0 ? "The table is empty." : "No entry follows."),
+    (hasMore || !isFirst) &&
+      markup`<nav class="foot" aria-label="Pages of ${name}"><span>${formatCount(entries.length)} of ${formatCount(size)}</span><span class="aside">${turns}</span></nav>`,
+  ]
+  return card(title, content, formatCountOf(size, "entry"))
 }
 
 function timersOf({ timers }: ActorCopy): Markup {

@@ -12,7 +12,7 @@ export type {
 export { ActivityPoller, observeActivity, pollActivity } from "./activity/replica-activity.ts"
 export { receiveSpans } from "./activity/span-receiver.ts"
 export { TraceStore } from "./activity/trace-store.ts"
-export { openInspector } from "./inspection/inspector.ts"
+export { openInspector, parseTableKey } from "./inspection/inspector.ts"
 export type {
   ActorCopy,
   ActorInspection,
@@ -20,6 +20,7 @@ export type {
   DissentInspection,
   DissentList,
   InspectedKeys,
+  InspectedTable,
   Inspector,
   JsonForm,
   ReplicaValue,

@@ -1,5 +1,5 @@
 import { isDeletedRow, isTombstone, rowContentsOf } from "@lockstep/actor"
-import { digest, encode, Unsupported } from "@lockstep/core"
+import { digest, encode, PAGE_TYPE, pageKeyOf, tablesIn, Unsupported } from "@lockstep/core"
 import {
   actorMessagingOf,
   readableFieldsOf,
@@ -7,10 +7,11 @@ import {
   type StoredActors,
 } from "@lockstep/replication"
 import { snapshotFields } from "./field-snapshot.ts"
+import { type EntrySelection, snapshotTable, type TableSource } from "./table-snapshot.ts"
 import type { ActorName, ActorSnapshot } from "../reports/inspection.ts"
 
 /** A larger actor is not decoded, because that would keep the replica from its work. */
-const DECODED_BYTES_MAX = 8 * 1024 * 1024
+export const DECODED_BYTES_MAX = 8 * 1024 * 1024
 const LISTED_MAX = 50
 const ITEM_BYTES_MAX = 2048
 
@@ -19,6 +20,7 @@ export function snapshotActor(
   status: ReplicaStatus | undefined,
   actor: ActorName & { readonly isOrdered: boolean },
   bytesMax: number,
+  selection: EntrySelection,
 ): ActorSnapshot {
   const { type, key } = actor
   const unavailable = (detail: string): ActorSnapshot => ({
@@ -31,7 +33,7 @@ export function snapshotActor(
   if (stored === undefined) return unavailable("has no state that can be read")
   if (status.build?.executes === false) return unavailable("does not run the active build")
   try {
-    const snapshot = snapshotOfStored(actor, stored.read(type, key), bytesMax)
+    const snapshot = snapshotOfStored(actor, stored, bytesMax, selection)
     if (snapshot.status === "absent" && stored.owns?.(type, key) === false)
       return unavailable("is not one of the actor's replicas")
     const { halted, caughtUp, term, applied } = status
@@ -48,13 +50,14 @@ export function snapshotActor(
   }
 }
 
-/** Describes a row or a document. Throws if it is damaged. */
+/** Describes a row or a document. Throws if it is damaged. Pages change in place, so it reads them in the same step. */
 export function snapshotOfStored(
   name: ActorName,
-  stored: ReturnType<StoredActors["read"]>,
+  actors: Pick<StoredActors, "read">,
   bytesMax: number,
+  selection: EntrySelection,
 ): ActorSnapshot {
-  const empty = emptySnapshotOf(name)
+  const [empty, stored] = [emptySnapshotOf(name), actors.read(name.type, name.key)]
   if (stored === undefined) return empty
   if (stored instanceof Unsupported) {
     const detail = `holds a state that cannot be stored: ${stored.message.slice(0, 1000)}`
@@ -77,9 +80,36 @@ export function snapshotOfStored(
     return { ...present, ...shown, digest: digest(encode(values)) }
   }
   const { version, ...contents } = rowContentsOf(stored)
-  return "frozen" in contents
-    ? { ...present, version, status: "frozen", detail: `refuses all calls: ${contents.frozen}` }
-    : { ...present, version, ...snapshotFields(Object.entries(contents.fields), bytesMax) }
+  if ("frozen" in contents)
+    return { ...present, version, status: "frozen", detail: `refuses all calls: ${contents.frozen}` }
+  const read: TableSource["read"] = (tree, page) => {
+    const row = actors.read(PAGE_TYPE, pageKeyOf(name, tree, page))
+    return row instanceof Uint8Array ? row : undefined
+  }
+  return { ...present, version, ...snapshotState(contents.fields, { selection, read }, bytesMax) }
+}
+
+/** The tables share half of `bytesMax`. A table with a cursor has a half of its own, which holds any value whole. */
+function snapshotState(
+  state: object,
+  source: TableSource,
+  bytesMax: number,
+): ReturnType<typeof snapshotFields> {
+  const [tables, { selection }] = [new Map(tablesIn(state)), source]
+  const shown = snapshotFields(
+    Object.entries(state).map(([name, value]) => [name, tables.has(name) ? `Table(${value.size})` : value]),
+    tables.size === 0 ? bytesMax : bytesMax / 2,
+  )
+  const fields = shown.fields.map((field) => {
+    const slot = tables.get(field.name)
+    if (slot === undefined) return field
+    const cursor =
+      selection._tag === "Page" && selection.cursor?.name === field.name ? selection.cursor : undefined
+    const own = selection._tag === "Page" ? { ...selection, cursor } : selection
+    const share = bytesMax / 2 / (cursor === undefined ? tables.size : 1)
+    return Object.assign(field, { table: snapshotTable(slot, { ...source, selection: own }, share) })
+  })
+  return { ...shown, fields }
 }
 
 /** Adds the actor's timers and latest events to its snapshot. */

@@ -1,5 +1,5 @@
 import { ACTOR_ROW_PREFIX, actorRowId, OUTBOX_CLASS, parseActorRowId } from "@lockstep/actor"
-import { bucketOf, digest } from "@lockstep/core"
+import { bucketOf, digest, PAGE_TYPE, pageKeyOf, parsePageKey } from "@lockstep/core"
 import { type CheckpointTransferSource, decodeCheckpointHeader } from "@lockstep/replication"
 import { until } from "../control/until.ts"
 import { snapshotOfStored } from "./actor-snapshot.ts"
@@ -8,9 +8,12 @@ import type { InspectedPartition } from "../control/questions.ts"
 import {
   type ActorName,
   DISPUTED_MAX,
+  DISPUTED_PAGES_MAX,
+  type DisputedActor,
   type Evidence,
   type InspectionAnswers,
   isName,
+  type PageName,
   SAMPLE_BYTES_MAX,
 } from "../reports/inspection.ts"
 
@@ -51,14 +54,14 @@ export async function investigateCheckpoint(
     ...new Set(access((source) => answers.flatMap((answer) => differingRowsOf(source, seq, answer)))),
   ]
   const actors = ids.flatMap((id) => (id.startsWith(ACTOR_ROW_PREFIX) && parseActorRowId(id)) || [])
-  const named = actors.filter(({ type }) => type !== OUTBOX_CLASS.type)
+  const named = disputedActorsOf(actors.filter(({ type }) => type !== OUTBOX_CLASS.type))
   const kept = named.slice(0, DISPUTED_MAX)
   const notes = [
     ...(named.length > kept.length ? [`At least ${named.length - kept.length} more actors differ.`] : []),
     ...(answers.some((one) => one.differing > one.buckets.size)
       ? ["Only a part of the state was compared."]
       : []),
-    ...(actors.length > named.length ? ["Messages, timers or events differ."] : []),
+    ...(actors.some(({ type }) => type === OUTBOX_CLASS.type) ? ["Messages, timers or events differ."] : []),
     ...(ids.length > actors.length ? ["The results that are stored for callers' retries differ."] : []),
   ]
   const evidence = access((source) => checkpointEvidenceOf(source, seq, kept))
@@ -91,16 +94,22 @@ export function compareCheckpoint(
 export function checkpointEvidenceOf(
   source: CheckpointTransferSource,
   seq: number,
-  actors: ReadonlyArray<ActorName>,
+  actors: ReadonlyArray<DisputedActor>,
 ): Evidence | undefined {
   const header = source.manifest(seq)?.header
   if (header === undefined) return undefined
-  const sample = actors.map(({ type, key }) => {
-    const id = actorRowId(type, key)
-    const row = source.bucket(seq, bucketOf(id)).get(id)
-    return Object.assign(snapshotOfStored({ type, key }, row, SAMPLE_BYTES_MAX / actors.length), {
-      position: seq,
+  const read = (type: string, key: string): Uint8Array | undefined =>
+    source.bucket(seq, bucketOf(actorRowId(type, key))).get(actorRowId(type, key))
+  const sample = actors.map(({ pages: names = [], ...actor }) => {
+    const pages = names.map(({ tree, page }) => {
+      const row = read(PAGE_TYPE, pageKeyOf(actor, tree, page))
+      return { tree, page, digest: row === undefined ? "" : digest(row) }
     })
+    const snapshot = snapshotOfStored(actor, { read }, SAMPLE_BYTES_MAX / actors.length, {
+      _tag: "Evidence",
+      pages,
+    })
+    return Object.assign(snapshot, { position: seq, pages })
   })
   const timeMs = Number(decodeCheckpointHeader(header).timeNs / 1_000_000n)
   return { ...bareCheckpointEvidenceOf(seq, timeMs), digest: digest(header), samples: [sample] }
@@ -128,6 +137,18 @@ function differingRowsOf(
   return [...buckets].flatMap(([index, theirs]) => {
     const own = new Map(Array.from(source.bucket(seq, index), ([id, row]) => [id, shorten(digest(row))]))
     return [...own.keys(), ...theirs.keys()].filter((id) => own.get(id) !== theirs.get(id))
+  })
+}
+
+/** Reports each page under its actor. The oldest pages come first, because a difference may shift all later entries. */
+function disputedActorsOf(rows: ReadonlyArray<ActorName>): ReadonlyArray<DisputedActor> {
+  const parts = rows.map((row): ActorName | (ActorName & PageName) =>
+    row.type === PAGE_TYPE ? parsePageKey(row.key) : row,
+  )
+  return Array.from(Map.groupBy(parts, ({ type, key }) => `${type}\0${key}`).values(), (own) => {
+    const { type = "", key = "" } = own[0] ?? {}
+    const pages = own.flatMap((part) => ("page" in part ? { tree: part.tree, page: part.page } : []))
+    return { type, key, pages: pages.toSorted((a, b) => a.page - b.page).slice(0, DISPUTED_PAGES_MAX) }
   })
 }
 

@@ -1,6 +1,7 @@
 import {
   type Batch,
   copyString,
+  decode,
   decodeEnvelope,
   digest,
   splitOutcomes,
@@ -113,14 +114,19 @@ export class DissentRecorder {
   }
 
   #sample(commands: ReadonlyArray<RecordedCommand>): ReadonlyArray<ActorSnapshot> {
-    const actors = new Map(
-      commands.map(({ type, key }) => [`${type}\0${key}`, { type, key, isOrdered: true }]),
-    )
+    const actors = Map.groupBy(commands, ({ type, key }) => `${type}\0${key}`)
     const status = this.#status()
-    return Array.from(actors.values(), (actor) =>
-      snapshotActor(status, actor, SAMPLE_BYTES_MAX / actors.size),
-    )
+    return Array.from(actors.values(), (calls) => {
+      const { type = "", key = "" } = calls[0] ?? {}
+      const selection = { _tag: "Evidence", args: calls.flatMap(argumentsOf) } as const
+      return snapshotActor(status, { type, key, isOrdered: true }, SAMPLE_BYTES_MAX / actors.size, selection)
+    })
   }
+}
+
+function argumentsOf({ args }: RecordedCommand): ReadonlyArray<unknown> {
+  const decoded = args && unlessMalformed(() => decode(args))
+  return Array.isArray(decoded) ? decoded : []
 }
 
 function senderOf(payload: Uint8Array): string {

@@ -23,16 +23,32 @@ export function snapshotFields(
   const [kept, truncated] = [Array<FieldSnapshot>(), Array<string>()]
   let room = bytesMax
   for (const { name, value, bytes } of whole) {
-    const valueBytesMax = Math.max(SHARE_BYTES_MIN, share - FIELD_OVERHEAD_BYTES - name.length)
-    const isCut = bytes.length > valueBytesMax
-    const shown = isCut ? encodeField(beginningOf(treeOf(value), valueBytesMax - 8)) : bytes
-    room -= FIELD_OVERHEAD_BYTES + name.length + shown.length
+    const valueBytesMax = share - FIELD_OVERHEAD_BYTES - name.length
+    const field = snapshotField(name, value, valueBytesMax, bytes)
+    room -= sizeOfField(field)
     if (room < 0) break
-    kept.push({ name, value: shown, ...(isCut && { wholeDigest: digest(bytes) }) })
-    if (isCut) truncated.push(`The field ${name} has ${bytes.length} bytes. Only its beginning is shown.`)
+    kept.push(field)
+    if (field.wholeDigest !== undefined)
+      truncated.push(`The field ${name} has ${bytes.length} bytes. Only its beginning is shown.`)
   }
   if (kept.length < whole.length) truncated.push(`${whole.length - kept.length} more fields are not shown.`)
   return { fields: kept, lacksFields: kept.length < whole.length, truncated }
+}
+
+/** Encodes a field or a table's entry, or its beginning if it exceeds `bytesMax`. */
+export function snapshotField(
+  name: string,
+  value: unknown,
+  bytesMax: number,
+  bytes = encodeField(value),
+): FieldSnapshot {
+  const room = Math.max(SHARE_BYTES_MIN, Math.floor(bytesMax))
+  if (bytes.length <= room) return { name, value: bytes }
+  return { name, value: encodeField(beginningOf(treeOf(value), room - 8)), wholeDigest: digest(bytes) }
+}
+
+export function sizeOfField({ name, value }: FieldSnapshot): number {
+  return FIELD_OVERHEAD_BYTES + name.length + value.length
 }
 
 /** @internal Returns the value of a field in a snapshot. Throws Malformed. */
@@ -41,7 +57,7 @@ export function decodeField({ value }: FieldSnapshot): unknown {
 }
 
 /** A field is encoded as a state of its own, so that it has the same nesting depth as in its actor. */
-function encodeField(value: unknown): Buffer {
+export function encodeField(value: unknown): Buffer {
   try {
     return encodeState({ "": value })
   } catch (cause) {

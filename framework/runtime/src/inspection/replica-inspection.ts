@@ -26,6 +26,7 @@ import type {
   InspectionAnswers,
   InspectionQuestion,
   KeyRange,
+  TableCursor,
 } from "../reports/inspection.ts"
 import { WorkBudget } from "./work-budget.ts"
 import { scheduleNextSlice } from "../timing/time-slicer.ts"
@@ -43,6 +44,8 @@ interface InspectedReplica {
   /** Returns undefined unless the replica stores whole checkpoints. */
   readonly checkpoints: () => CheckpointTransferSource | undefined
 }
+
+type ActorQuestion = ActorName & { readonly table?: TableCursor | undefined }
 
 const STATE_BYTES_MAX = 512 * 1024
 /** A replica that waits for a log time answers after this long without entries. */
@@ -161,7 +164,7 @@ export class ReplicaInspection {
     }
   }
 
-  async #readActorAt(name: ActorName, atLogMs: number | undefined): Promise<InspectionAnswers["Actor"]> {
+  async #readActorAt(name: ActorQuestion, atLogMs: number | undefined): Promise<InspectionAnswers["Actor"]> {
     const { witness } = this
     const untilNs = BigInt(atLogMs ?? 0) * 1_000_000n
     if (witness === undefined || witness.timeNs >= untilNs) return this.#readActor(name)
@@ -177,9 +180,10 @@ export class ReplicaInspection {
     })
   }
 
-  #readActor({ type, key }: ActorName): InspectionAnswers["Actor"] {
+  #readActor({ type, key, table }: ActorQuestion): InspectionAnswers["Actor"] {
     const status = this.#replica.status()
-    const snapshot = snapshotActor(status, { type, key, isOrdered: this.#isOrdered }, STATE_BYTES_MAX)
+    const actor = { type, key, isOrdered: this.#isOrdered }
+    const snapshot = snapshotActor(status, actor, STATE_BYTES_MAX, { _tag: "Page", cursor: table })
     const isUnknown = snapshot.status === "absent" && !this.#setup.definitions.has(type)
     return {
       actor: isUnknown

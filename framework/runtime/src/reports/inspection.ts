@@ -1,4 +1,4 @@
-import { decode, unlessMalformed } from "@lockstep/core"
+import { decode, encodeKey, type TableKey, unlessMalformed } from "@lockstep/core"
 import type { ActorMessaging } from "@lockstep/replication"
 
 // The messages and stored evidence of inspection. All are in canonical encoding, and readers ignore unknown fields.
@@ -9,17 +9,38 @@ export interface ActorName {
   readonly key: string
 }
 
+/** @internal One of an actor's pages. */
+export interface PageName {
+  readonly tree: number
+  readonly page: number
+}
+
+/** @internal An actor that differs in a checkpoint, with some of its pages that differ. */
+export interface DisputedActor extends ActorName {
+  readonly pages?: ReadonlyArray<PageName> | undefined
+}
+
+/** @internal Selects the entries after a key, in one of an actor's tables. */
+export interface TableCursor {
+  readonly name: string
+  readonly after?: TableKey | undefined
+}
+
 /** @internal A question to one partition of a replica. */
 export type InspectionQuestion =
   /** With `atLogMs`, a state machine answers with its state after the last entry up to that log time. */
-  | ({ readonly _tag: "Actor"; readonly atLogMs?: number } & ActorName)
+  | ({
+      readonly _tag: "Actor"
+      readonly atLogMs?: number
+      readonly table?: TableCursor | undefined
+    } & ActorName)
   | ({ readonly _tag: "Keys" } & KeyRange)
   | { readonly _tag: "Dissents" }
   | { readonly _tag: "Evidence"; readonly seq: number }
   /** From a peer: the row digests of the checkpoint's buckets whose digests differ from `buckets`. */
   | { readonly _tag: "Compare"; readonly seq: number; readonly buckets: string }
   /** From a peer: keep these actors of the checkpoint as evidence. */
-  | { readonly _tag: "Keep"; readonly seq: number; readonly actors: ReadonlyArray<ActorName> }
+  | { readonly _tag: "Keep"; readonly seq: number; readonly actors: ReadonlyArray<DisputedActor> }
 
 /** @internal The first `limit` keys of a class that start with `prefix` and sort after `after`. */
 export interface KeyRange {
@@ -53,11 +74,13 @@ export interface ActorSnapshot extends ActorName, Pick<ActorMessaging, "timers" 
   readonly position?: number | undefined
   readonly version?: number | undefined
   readonly bytes: number
-  /** Covers the whole copy, including the parts that were cut. */
+  /** Covers the whole row or document, including the parts that were cut. It does not cover the actor's pages. */
   readonly digest: string
   readonly fields: ReadonlyArray<FieldSnapshot>
   readonly lacksFields?: boolean | undefined
   readonly truncated: ReadonlyArray<string>
+  /** The pages that differ in a checkpoint. The digest of a missing page is empty. */
+  readonly pages?: ReadonlyArray<PageName & { readonly digest: string }> | undefined
 }
 
 /** @internal */
@@ -67,6 +90,19 @@ export interface FieldSnapshot {
   readonly value: Uint8Array
   /** Set if `value` is only the beginning of the field: the digest of the whole field. */
   readonly wholeDigest?: string | undefined
+  /** Set if the field is a table. `value` is then a text for the readers that know no tables. */
+  readonly table?: TableSnapshot | undefined
+}
+
+/** @internal Some entries of a table. */
+export interface TableSnapshot {
+  readonly size: number
+  /** Sorted. The name of an entry is its encoded key. */
+  readonly entries: ReadonlyArray<FieldSnapshot>
+  /** The half-open ranges of encoded keys in which the table has no other entries. */
+  readonly ranges: ReadonlyArray<{ readonly low: string; readonly high: string }>
+  /** The reason why further entries cannot be read. */
+  readonly failure?: string | undefined
 }
 
 /** @internal */
@@ -103,6 +139,8 @@ export interface RecordedCommand extends ActorName {
 
 /** The number of calls, or of actors, in the evidence of one disagreement. */
 export const DISPUTED_MAX = 4
+/** The number of differing pages in the evidence of one actor. */
+export const DISPUTED_PAGES_MAX = 8
 /** The size of the states that one sample of the evidence holds. */
 export const SAMPLE_BYTES_MAX = 128 * 1024
 export const KEYS_PER_PAGE_MAX = 1000
@@ -123,10 +161,10 @@ export function isCount(value: unknown): value is number {
 }
 
 export function isQuestion(value: unknown): value is InspectionQuestion {
-  const { _tag, type, prefix, after, limit, seq, buckets, actors, atLogMs = 0 } = propertiesOf(value)
+  const { _tag, type, prefix, after, limit, seq, buckets, actors, table, atLogMs = 0 } = propertiesOf(value)
   switch (_tag) {
     case "Actor":
-      return isActorName(value) && isCount(atLogMs)
+      return isActorName(value) && isCount(atLogMs) && (table === undefined || isTableCursor(table))
     case "Keys":
       return [type, prefix, after].every(isName) && isCount(limit) && limit <= KEYS_PER_PAGE_MAX
     case "Dissents":
@@ -137,7 +175,10 @@ export function isQuestion(value: unknown): value is InspectionQuestion {
       return isCount(seq) && typeof buckets === "string"
     case "Keep":
       return (
-        isCount(seq) && Array.isArray(actors) && actors.length <= DISPUTED_MAX && actors.every(isActorName)
+        isCount(seq) &&
+        Array.isArray(actors) &&
+        actors.length <= DISPUTED_MAX &&
+        actors.every(isDisputedActor)
       )
     default:
       return false
@@ -147,6 +188,17 @@ export function isQuestion(value: unknown): value is InspectionQuestion {
 function isActorName(value: unknown): boolean {
   const { type, key } = propertiesOf(value)
   return isName(type) && isName(key)
+}
+
+function isTableCursor(value: unknown): boolean {
+  const { name, after = "" } = propertiesOf(value)
+  return isName(name) && encodeKey(after) !== undefined
+}
+
+function isDisputedActor(value: unknown): boolean {
+  const { pages = [] } = propertiesOf(value)
+  if (!isActorName(value) || !Array.isArray(pages) || pages.length > DISPUTED_PAGES_MAX) return false
+  return pages.map(propertiesOf).every(({ tree, page }) => isCount(tree) && isCount(page))
 }
 
 export function isName(value: unknown): boolean {

@@ -1,4 +1,4 @@
-import { decode, decodeOutcomes } from "@lockstep/core"
+import { decode, decodeKey, decodeOutcomes, encodeKey } from "@lockstep/core"
 import { type ActorSnapshot, decodeField, type Evidence, type InspectionAnswers } from "@lockstep/runtime"
 import * as z from "zod"
 
@@ -9,6 +9,17 @@ const timeMs = count.max(8.64e15)
 const bytes = z.custom<Uint8Array>((value) => value instanceof Uint8Array)
 const encodedValue = bytes.refine(isReadableBy(decode))
 
+const field = z.object({ name: z.string(), value: bytes, wholeDigest: z.string().optional() })
+
+const table = z.object({
+  size: count,
+  entries: z
+    .array(field.refine(isReadableBy(decodeField)).refine(({ name }) => encodeKey(decodeKey(name)) === name))
+    .max(10_000),
+  ranges: z.array(z.object({ low: z.string(), high: z.string() })).max(1000),
+  failure: z.string().optional(),
+})
+
 const snapshot: z.ZodType<ActorSnapshot> = z.object({
   type: z.string(),
   key: z.string(),
@@ -18,11 +29,11 @@ const snapshot: z.ZodType<ActorSnapshot> = z.object({
   version: count.optional(),
   bytes: count,
   digest: z.string(),
-  fields: z.array(
-    z
-      .object({ name: z.string(), value: bytes, wholeDigest: z.string().optional() })
-      .refine(isReadableBy(decodeField)),
-  ),
+  fields: z.array(field.extend({ table: table.optional() }).refine(isReadableBy(decodeField))),
+  pages: z
+    .array(z.object({ tree: count, page: count, digest: z.string() }))
+    .max(64)
+    .optional(),
   lacksFields: z.boolean().optional(),
   truncated: z.array(z.string()),
   timers: z.array(

@@ -119,6 +119,6 @@ function keysOf(collection: unknown): ReadonlyArray<unknown> {
     : Object.keys(Object(collection))
 }
 
-function textOfKey(key: unknown): string {
+export function textOfKey(key: unknown): string {
   return typeof key === "string" && key.length <= 500 ? JSON.stringify(key) : textOfValue(key)
 }

@@ -1,4 +1,4 @@
-import { GroupName, Partition, partitionOf } from "@lockstep/core"
+import { decodeKey, encodeKey, GroupName, Partition, partitionOf, type TableKey } from "@lockstep/core"
 import {
   checkSigningKey,
   type Connection,
@@ -46,6 +46,21 @@ export async function openInspector(options: GroupStatusQueryOptions): Promise<I
   return new GroupInspector(connection, options, forbidden)
 }
 
+/** Reads the JSON text of a table's key, as a cursor has it. Throws a `Failure`. */
+export function parseTableKey(text: string): TableKey {
+  try {
+    const key = encodeKey(JSON.parse(text))
+    if (key !== undefined && key.length <= NAME_LENGTH_MAX) return decodeKey(key)
+  } catch {
+    // not JSON
+  }
+  throw new Failure(
+    "usage",
+    "that is not the key of a table's entry.",
+    `write it as JSON, such as 7, "tea" or ["ada",7]`,
+  )
+}
+
 interface Replies<Tag extends OperatorQuestion> {
   readonly answers: ReadonlyArray<{ readonly replica: string; readonly answer: InspectionAnswers[Tag] }>
   readonly unread: ReadonlyArray<UnreadCopy>
@@ -63,21 +78,26 @@ class GroupInspector implements Inspector {
     this.#forbidden = forbidden
   }
 
-  async actor(type: string, key: string): Promise<ActorInspection> {
-    checkLengths(type, key)
+  async actor(
+    type: string,
+    key: string,
+    table?: Parameters<Inspector["actor"]>[2],
+  ): Promise<ActorInspection> {
+    checkLengths(type, key, table?.name ?? "")
+    const question = { _tag: "Actor", type, key, ...(table && { table }) } as const
     const group = await this.#describe()
     const partition = partitionOf({ type, key }, group)
     const compare = ({ answers, unread }: Replies<"Actor">): ActorInspection => {
       const snapshots = answers.map(({ replica, answer }) => Object.assign(answer.actor, { replica }))
       return { group: group.group, partition, type, key, ...compareCopies(snapshots, unread) }
     }
-    const first = await this.#ifUndivided(this.#ask(group, partition, { _tag: "Actor", type, key }))
+    const first = await this.#ifUndivided(this.#ask(group, partition, question))
     const [inspection, times] = [compare(first), first.answers.flatMap(({ answer }) => answer.logMs ?? [])]
     if (inspection.verdict !== "unsettled" || times.length === 0) return inspection
     // The median, because a faulty replica may name any time.
     const atLogMs = (times.toSorted((a, b) => a - b)[Math.floor(times.length / 2)] ?? 0) + ALIGNMENT_MS
     const replicas = first.answers.map(({ replica }) => replica)
-    const second = await this.#ask(group, partition, { _tag: "Actor", type, key, atLogMs }, replicas)
+    const second = await this.#ask(group, partition, { ...question, atLogMs }, replicas)
     const answers = first.answers.map(
       (one) => second.answers.find(({ replica }) => replica === one.replica) ?? one,
     )

@@ -1,3 +1,5 @@
+import type { TableKey } from "@lockstep/core"
+
 // The results of inspection. All are plain JSON, and all their texts may come from users or faulty replicas.
 
 /** A value in the JSON form of `lockstep/dynamic`. */
@@ -48,9 +50,11 @@ export interface ActorCopy {
   readonly position?: number
   /** The class version of the stored fields. An older one is migrated by the next call. */
   readonly version?: number
-  /** The actor's fields by name. Present if `status` is `"present"`. */
+  /** The actor's fields by name, except those in `tables`. Present if `status` is `"present"`. */
   readonly fields?: Readonly<Record<string, JsonForm>>
-  /** The size of the whole stored actor. */
+  /** The fields that are tables, by name. Present if the actor has any. */
+  readonly tables?: Readonly<Record<string, InspectedTable>>
+  /** The size of the whole stored actor, without its pages. */
   readonly bytes: number
   /** One sentence for each part that was cut to fit the size limits. */
   readonly truncated: ReadonlyArray<string>
@@ -58,6 +62,15 @@ export interface ActorCopy {
   readonly timers: ReadonlyArray<InspectedTimer>
   /** The latest retained events, oldest first. */
   readonly events: ReadonlyArray<InspectedEvent>
+}
+
+export interface InspectedTable {
+  /** The number of all entries. */
+  readonly size: number
+  /** Some entries, in the order of their keys. */
+  readonly entries: ReadonlyArray<readonly [key: TableKey, value: JsonForm]>
+  /** Whether more entries follow. Pass the last key as `after` to get them. */
+  readonly hasMore: boolean
 }
 
 export interface InspectedTimer {
@@ -148,8 +161,15 @@ export interface InspectedKeys {
 
 /** Reads actors and evidence from one group's replicas. Runs no actor code, and changes nothing. */
 export interface Inspector extends AsyncDisposable {
-  /** `type` is the full class name, such as `bank/Account`. Rejects with a `Failure` if access is refused. */
-  actor(type: string, key: string): Promise<ActorInspection>
+  /**
+   * `type` is the full class name, such as `bank/Account`. Rejects with a `Failure` if access is refused.
+   * Reads the first twenty entries of each table. With `table`, that table's entries begin after a key.
+   */
+  actor(
+    type: string,
+    key: string,
+    table?: { readonly name: string; readonly after?: TableKey | undefined },
+  ): Promise<ActorInspection>
   /** `limit` is at most 999, and defaults to 100. Rejects with a `Failure` if no replica of a partition answers. */
   keys(
     type: string,
