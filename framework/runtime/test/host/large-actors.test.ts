@@ -1,4 +1,5 @@
 import { actorRowId, Command, defineActors, Replicated } from "@lockstep/actor"
+import { encodeState } from "@lockstep/core"
 import { primaryBackup } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { LargeActorReporter } from "../../src/host/large-actors.ts"
@@ -30,5 +31,18 @@ describe("a large actor", () => {
     })
     expect(counts).toEqual([2, 2, 10])
     expect(JSON.stringify(events)).not.toContain("secret")
+  })
+
+  it.each([
+    ["the field `lines`", { title: "x".repeat(1000), lines: ["x".repeat(2 ** 20)] }, undefined],
+    ["its idempotency keys", { title: "x".repeat(1000) }, new Uint8Array(2 ** 20).fill(1)],
+  ])("is reported with its largest part: %s", (part, fields, reserved) => {
+    const events: Array<HostEvent> = []
+    const options = { partition: 0, definitions: defineActors([Essay]), hasPrimary: true, showsKeys: true }
+    const row = Buffer.concat([Buffer.of(1, 0), encodeState(fields, undefined, { reserved })])
+    new LargeActorReporter({ ...options, onEvent: (event) => events.push(event) }).observeCheckpoint({
+      rows: new Map([[actorRowId("Essay", "a"), row]]),
+    })
+    expect(events).toMatchObject([{ detail: expect.stringContaining(`Its largest part is ${part}`) }])
   })
 })
