@@ -31,6 +31,8 @@ export interface BenchGroupOptions {
   readonly log?: LogServers
   /** Default: `"main"`. */
   readonly group?: string
+  /** The size limit of each replica's heap. Default: Node's. */
+  readonly heapMb?: number
   /** Default: 8 GiB. */
   readonly logBytesMax?: number
   /** The client's limits. Default: effectively no deadline. */
@@ -54,6 +56,7 @@ export class BenchGroup implements AsyncDisposable {
     const { server, log, group = "main" } = options
     const servers = log?.urls ?? (server && [server.url])
     const names = Array.from({ length: options.replicas ?? 3 }, (_, i) => `r${i}`)
+    const heap = options.heapMb === undefined ? "" : `--max-old-space-size=${options.heapMb}`
     const processes = await ProcessGroup.start({
       module: new URL(options.module, import.meta.url),
       names,
@@ -61,7 +64,7 @@ export class BenchGroup implements AsyncDisposable {
       ...(servers !== undefined && { servers }),
       settings: { group, ...options.settings },
       env: {
-        NODE_OPTIONS: `--expose-gc ${TYPESCRIPT} --import ${new URL("memory-probe.ts", import.meta.url).href}`,
+        NODE_OPTIONS: `--expose-gc ${heap} ${TYPESCRIPT} --import ${new URL("memory-probe.ts", import.meta.url).href}`,
         ...options.env,
       },
       create: (urls) =>

@@ -32,6 +32,7 @@ import { smallBank } from "./service/smallbank.ts"
 import { ycsb } from "./service/ycsb.ts"
 import { measureSizes } from "./sizes.ts"
 import { measureSplit } from "./split.ts"
+import { measureTableMemory, measureTables } from "./tables.ts"
 import { measureTimers } from "./timers.ts"
 import { measureTracing } from "./tracing.ts"
 import { measureVariants } from "./variants.ts"
@@ -67,6 +68,8 @@ const SUBJECTS: Readonly<Record<string, Subject>> = {
   workflows: measureWorkflows,
   "workflows/waiting": measureWaitingRuns,
   tracing: measureTracing,
+  tables: measureTables,
+  "tables/memory": measureTableMemory,
   data: measureData,
   sizes: measureSizes,
   recovery: measureRecovery,

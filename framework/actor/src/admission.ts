@@ -315,7 +315,7 @@ const ERASED =
   "an earlier version of Lockstep has erased this actor, and `lockstep rescue` may rebuild it. The cause was"
 
 const KEYS_FULL =
-  "the actor's idempotency keys fill their budget, and none has outlived the class's `idempotencyPeriod`. Call again once some have expired, or shorten the period or the results"
+  "the actor's idempotency keys fill their budget, and none has outlived the class's `idempotencyPeriod`. Shorten the period or the results"
 
 const NO_KEYS =
   "idempotency keys are not supported in this mode, because several replicas may execute commands concurrently. Omit the key"

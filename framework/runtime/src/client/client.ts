@@ -68,7 +68,7 @@ export interface ActorOptions<Allowed extends Reads = Reads, Quorum extends numb
   /**
    * Identifies one command, for example by an order number, so that it can be repeated safely, even from
    * another process. Calls with the same key, method and arguments execute once, and all receive the first
-   * result. An actor remembers its last 1,000 keys, for up to a day. Must be 1 to 255 characters. Queries
+   * result. An actor remembers a key for a day, or its class's `idempotencyPeriod`. Must be 1 to 255 characters. Queries
    * ignore the key.
    */
   readonly idempotencyKey?: string

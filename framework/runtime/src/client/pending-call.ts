@@ -180,7 +180,7 @@ function refusalErrorOf(
     case "Backlogged":
       return new Overloaded(
         `${describeCallee(callee)}: ${detail}`,
-        "The command was not executed; retry later, and run `lockstep channels` and `lockstep dead-letters` to see what waits",
+        "The command was not executed; retry later. If the backlog consists of messages, `lockstep channels` and `lockstep dead-letters` show them",
       )
     case "Stuck":
       return new ActorError({
