@@ -68,7 +68,7 @@ describe.each(WITH_MESSAGING)("a table with %s", (_name, mode) => {
     await ledger.appendLater(500)
     await expect.poll(() => ledger.page(Infinity), LONG).toEqual(["line 999", "line 998"])
     await ledger.correct(9, "corrected")
-    const relaxed = mode.traits.reads.includes("eventual")
+    const relaxed: object = mode.traits.reads.includes("eventual")
       ? ({ consistency: "eventual" } as const)
       : { maxStalenessMs: 5000 }
     expect(await client.actor(Ledger, "a", relaxed).page(10)).toEqual(["corrected", "line 8"])
@@ -76,7 +76,9 @@ describe.each(WITH_MESSAGING)("a table with %s", (_name, mode) => {
     await group.startAll()
     expect([await ledger.page(10), await ledger.append(1)]).toEqual([["corrected", "line 8"], 1001])
     await expect.poll(() => group.hosts.map(({ status }) => status[0]?.actors), LONG).toEqual([1, 1, 1])
-    expect(await Array.fromAsync(client.keys(Ledger))).toEqual(["a"])
+    const keys: Array<string> = []
+    for await (const key of client.keys(Ledger)) keys.push(key)
+    expect(keys).toEqual(["a"])
   })
 
   it("executes a payment once, also after 3,000 others", async () => {

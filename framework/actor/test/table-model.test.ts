@@ -176,6 +176,8 @@ const step = fc.oneof(
   { weight: 3, arbitrary: fc.record({ storage: fc.constantFrom("mark", "finish", "store", "restart") }) },
 )
 
+type Step = typeof step extends fc.Arbitrary<infer Value> ? Value : never
+
 /** Returns the pages that the stored actor's tables reach, after checking that each tree counts its own. */
 function reachablePages(disk: PagedStage["disk"]): ReadonlyArray<string> {
   const row = disk.get(actorRowId("Shelf", "a"))
@@ -212,7 +214,7 @@ describe.each(STAGES)("the tables at %s", (_, create) => {
   it.each(["keep", "rollback"] as const)(
     "behave like sorted maps and leak no page, with onError: %s",
     (onError) => {
-      const check = (steps: ReadonlyArray<fc.InferValue<typeof step>>): void => {
+      const check = (steps: ReadonlyArray<Step>): void => {
         const stage = create(SHELVES[onError])
         let model = emptyModel()
         /** The model at the start of the checkpoint in progress. */

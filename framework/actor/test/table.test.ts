@@ -74,7 +74,7 @@ function bookWith<Fields extends object>(version: number, create: () => Fields, 
 
     @Command()
     entries(field: string): unknown {
-      return [...Reflect.get(this, field)]
+      return [...(this as any)[field]]
     }
   }
   return Next
