@@ -551,7 +551,9 @@ export class CheckpointTracker {
         diverged: `this replica's state has diverged: its state digest at entry ${stable.seq} is ${own.state.slice(0, 12)}, but a quorum of replicas reports ${stable.state.slice(0, 12)}`,
       }
     if (stable !== undefined && own !== undefined) this.#confirmedSeq = stable.seq
-    const confirmed = own !== undefined && !own.isReplayed
+    // A build that has stopped at an upgrade computes no later checkpoint, and the upgrade may need its attestation.
+    const isFinal = stable?.seq === this.#state.stoppedAt?.seq
+    const confirmed = own !== undefined && (!own.isReplayed || isFinal)
     return { confirmed }
   }
 }
