@@ -138,6 +138,9 @@ const STUCK_CALLS_BY_MODE: Readonly<Record<string, Ceilings>> = {
   splits: { "a message that the log skips is a dead letter": 80 },
 }
 
+/** Only worlds with tables damage the disk of a running replica, which then always halts. */
+const DAMAGED_PAGES: Ceilings = { "damaged disk": 25 }
+
 /** Returns the excuses that have applied in too many of a job's worlds. One without a ceiling must not apply. */
 export function excessiveExcuses({ totals }: Done, { limits, count }: Job): ReadonlyArray<string> {
   const ceilings: Ceilings = {
@@ -146,6 +149,7 @@ export function excessiveExcuses({ totals }: Done, { limits, count }: Job): Read
     ...(limits.stuckCalls === true && STUCK_CALLS),
     ...(limits.stuckCalls === true && STUCK_CALLS_BY_MODE[limits.mode ?? ""]),
     ...(limits.rateLimited === true && RATE_LIMITED),
+    ...(limits.tables === true && limits.mode === "primary-backup" && DAMAGED_PAGES),
     ...(limits.workload === "odd-data" && ODD_DATA),
   }
   return Object.entries(totals.excusedRuns)

@@ -21,9 +21,14 @@ export async function testMutant(mutant: Mutant, firstSeed: number): Promise<Mut
     rateLimited = false,
     stuckCalls = false,
     unmounted = false,
+    tables = false,
     seedsMax,
   } = mutant
-  const trial: MutantJob = { limits: { mode, rateLimited, stuckCalls, unmounted }, firstSeed, seedsMax }
+  const trial: MutantJob = {
+    limits: { mode, rateLimited, stuckCalls, unmounted, tables },
+    firstSeed,
+    seedsMax,
+  }
   const worker = new Worker(await bundleSimulator("mutant.ts", mutant), { eval: true, workerData: trial })
   const [verdict] = (await once(worker, "message")) as [Verdict] // posted by mutant.ts
   await worker.terminate()

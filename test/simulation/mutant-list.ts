@@ -31,4 +31,6 @@ export interface Mutant {
   readonly stuckCalls?: true
   /** If true, replicas start on empty folders. */
   readonly unmounted?: true
+  /** If true, the classes have tables. */
+  readonly tables?: true
 }

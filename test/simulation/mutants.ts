@@ -16,6 +16,7 @@ import { WATCH_MUTANTS } from "./watch-mutants.ts"
 import { WORKFLOW_MUTANTS } from "./workflow-mutants.ts"
 import { SPLIT_MUTANTS } from "./split-mutants.ts"
 import { STUCK_MUTANTS } from "./stuck-mutants.ts"
+import { TABLE_MUTANTS } from "./table-mutants.ts"
 
 const CLIENT = "replication/src/modes/state-machine/client.ts"
 const CLIENT_SESSION = "replication/src/client/client-session.ts"
@@ -52,6 +53,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   ...PRIMARY_BACKUP_MUTANTS,
   ...MULTI_MASTER_MUTANTS,
   ...LEADERLESS_MUTANTS,
+  ...TABLE_MUTANTS,
   {
     name: "first-vote-decides",
     bug: "a client accepts the first vote without waiting for a quorum",

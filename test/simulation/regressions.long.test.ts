@@ -12,6 +12,10 @@ pin({ mode: "state-machine" }, [
   [424_242_004_527, "expects no call during the faults if the only client loses its first openings"],
 ])
 
+pin({ mode: "state-machine", tables: true }, [
+  [100_366, "a replica that resets just before an upgrade leaves probation, so that the upgrade can finish"],
+])
+
 pin({ mode: "state-machine", stuckCalls: true }, [
   [29467, "a replica keeps a raised limit when its build takes over"],
   [11474, "a takeover ignores the previous build's later checkpoints"],

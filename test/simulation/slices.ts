@@ -55,7 +55,7 @@ export function replays({ failed }: Done, { limits }: Job): ReadonlyArray<string
 /** Returns the command that runs one world. The world depends on the constraints as well as on the seed. */
 export function replayCommand(
   seed: number,
-  { mode, purpose, workload, rateLimited, stuckCalls, unmounted }: Job["limits"],
+  { mode, purpose, workload, rateLimited, stuckCalls, unmounted, tables }: Job["limits"],
 ): string {
   const flags = [
     mode !== undefined && `--mode ${mode}`,
@@ -64,6 +64,7 @@ export function replayCommand(
     unmounted === true && "--unmounted",
     rateLimited === true && "--rate-limited",
     stuckCalls === true && "--stuck-calls",
+    tables === true && "--tables",
   ]
   return ["npm run simulate --", ...flags.filter(Boolean), `--seed ${seed}`].join(" ")
 }

@@ -16,6 +16,7 @@ import {
   type StuckOutput,
 } from "@lockstep/replication"
 import { SimulatedJournal } from "./disk-journal.ts"
+import type { SimulatedPages } from "./disk-pages.ts"
 import type { Random } from "../scheduler/random.ts"
 import type { EventSchedule } from "../scheduler/schedule.ts"
 
@@ -52,6 +53,8 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   readonly #readAtMs = new Map<number, number>()
   readonly #bucketsOfRows = new Map<string, number>()
   readonly journal: SimulatedJournal
+  /** Set in worlds with tables. */
+  pages: SimulatedPages | undefined
   /**
    * The disk condition that is reported to the replica at its next start: `first-start`, `intact` or `lost`.
    * A disk that was restored from a backup, or whose journal was truncated, is still reported as `intact`, as
@@ -135,7 +138,8 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   }
 
   read(id: string): Uint8Array | undefined {
-    return this.#newest?.rows.get(id)
+    const bytes = this.#newest?.rows.get(id)
+    return bytes && (this.pages?.read(id, bytes) ?? bytes)
   }
 
   /**
@@ -336,7 +340,8 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     return this.#checkpoints.at(-1)
   }
 
-  #apply({ seq, header, rows, buckets }: CheckpointChanges): void {
+  #apply(changes: CheckpointChanges): void {
+    const { seq, header, rows, buckets } = changes
     const before = this.#checkpoints.filter((checkpoint) => checkpoint.seq < seq)
     const base = this.#checkpoints.findLast((checkpoint) => checkpoint.seq <= seq)
     const kept = new Map(base?.rows)
@@ -344,6 +349,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
       if (bytes === undefined) kept.delete(id)
       else kept.set(id, bytes)
     }
+    this.pages?.stored(changes, kept)
     const digests = new Map([...(base?.buckets ?? []), ...buckets])
     const after = this.#checkpoints.filter((checkpoint) => checkpoint.seq > seq)
     const all = [...before, { seq, header, rows: kept, buckets: digests }, ...after]

@@ -5,6 +5,7 @@ import { primaryBackupMode } from "./primary-backup/mode.ts"
 import { primaryBackupMovesMode } from "./primary-backup/moves.ts"
 import { primaryBackupSplitsMode } from "./primary-backup/splits/mode.ts"
 import type { Scenario, ScenarioConstraints } from "../scenario/scenario.ts"
+import { tableWorkloadNameOf, withTables } from "../scenario/tables.ts"
 import { withUnmountedDisks } from "../scenario/unmounted-disks.ts"
 import { linkedGroupsMode } from "./state-machine/linked/mode.ts"
 import { stateMachineMode } from "./state-machine/mode.ts"
@@ -48,6 +49,10 @@ export function simulatedModeOf(kind: string): SimulatedMode {
  */
 export function generateScenario(seed: number, limits: ScenarioConstraints = {}): Scenario {
   const mode = simulatedModeOf(limits.mode ?? SIMULATED_MODES[0].kind)
+  if (limits.tables === true)
+    return withTables(
+      generateScenario(seed, { workload: tableWorkloadNameOf(seed), ...limits, tables: false }),
+    )
   if (limits.unmounted !== true) return mode.generate(seed, limits)
   const scenario = mode.generate(seed, { ...limits, purpose: "survive" })
   return withUnmountedDisks(scenario, mode.replication(scenario).replicas)

@@ -1,10 +1,11 @@
-import { operationHistoryOfRun } from "../world-checks/findings.ts"
+import { Findings, operationHistoryOfRun } from "../world-checks/findings.ts"
 import type { RuleFailure, CheckReport } from "../checkers/check-report.ts"
 import type { Operation } from "../checkers/history.ts"
 import { generateScenario, SIMULATED_MODES, simulatedModeOf } from "../modes/index.ts"
 import type { Scenario, ScenarioConstraints } from "../scenario/scenario.ts"
 import { Simulation } from "../simulator/simulation.ts"
 import type { World } from "../simulator/world.ts"
+import { TABLE_WORKLOADS } from "../workloads/tables.ts"
 import type { Workload } from "../workloads/workload.ts"
 import { WORKLOADS } from "../workloads/workloads.ts"
 
@@ -32,9 +33,15 @@ export function runScenario(
   const mode = simulatedModeOf(scenario.mode)
   const simulation = new Simulation(scenario, workload, mode)
   simulation.run()
-  const judgement = mode.check(simulation.modeRun)
   const { schedule } = simulation
   const worlds = [simulation, ...(simulation.modeRun.neighbours ?? [])]
+  const findings = new Findings()
+  findings.report(
+    "a stored checkpoint has exactly the pages of its actors",
+    worlds.flatMap(({ disks }) => disks.flatMap(({ pages }) => pages?.faults ?? [])),
+  )
+  const report = mode.check(simulation.modeRun)
+  const judgement = { ...report, failures: [...findings.failures, ...report.failures] }
   return {
     scenario,
     judgement,
@@ -56,6 +63,7 @@ export function runSeed(seed: number, limits?: ScenarioConstraints): SimulationR
 export function workloadNamed(name: string): Workload {
   const all = [
     ...WORKLOADS,
+    ...TABLE_WORKLOADS,
     ...SIMULATED_MODES.flatMap((mode) => ("workloads" in mode ? mode.workloads : [])),
   ]
   const found = all.find((workload) => workload.name === name)

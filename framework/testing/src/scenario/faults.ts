@@ -12,6 +12,8 @@ export interface Fault {
   readonly target: number
   /** A parameter whose meaning depends on `kind`, such as a clock skew, a delay or a direction. */
   readonly amount: number
+  /** If true, `disk-rotten` leaves the replica running, and damages the next page that it reads. */
+  readonly isLive?: boolean
 }
 
 export const REPLICA_FAULTS = [

@@ -78,6 +78,8 @@ export interface Scenario {
    * for a state machine with workflows.
    */
   readonly spanMs?: number
+  /** If true, the classes have tables, and the pages of every stored checkpoint are checked. */
+  readonly hasTables?: boolean
   /** Default: the only partition of the group `simulated`. */
   readonly place?: PartitionPlace
 }
@@ -112,6 +114,8 @@ export interface ScenarioConstraints {
   readonly stuckCalls?: boolean
   /** If true, replicas start on empty folders, and later get their disks back. Only the four modes support this. */
   readonly unmounted?: boolean
+  /** If true, the classes have tables. Only state machines and primary-backup groups support this. */
+  readonly tables?: boolean
   /**
    * The replication options that the simulated class declares, such as quorum sizes. The scenario uses these
    * options instead of randomly generated ones.

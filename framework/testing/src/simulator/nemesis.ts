@@ -149,6 +149,7 @@ export class Nemesis {
         disk.wipe()
         return end(() => replica.start())
       case "disk-rotten":
+        if (fault.isLive === true) return end(disk.pages?.damageNextRead() ?? (() => undefined))
         replica.crash()
         disk.corrupt()
         return end(() => replica.start())

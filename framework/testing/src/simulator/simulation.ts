@@ -8,6 +8,7 @@ import {
 import { SimulatedCaller, type CallRecord } from "../cluster/caller.ts"
 import { SimulatedClient } from "../cluster/client.ts"
 import { SimulatedDisk } from "../cluster/disk.ts"
+import { SimulatedPages } from "../cluster/disk-pages.ts"
 import { SimulatedEffectRunner } from "../cluster/effect-runner.ts"
 import { SimulatedLog } from "../cluster/log.ts"
 import type { ModeSpecificRunHooks, SimulatedMode } from "./mode.ts"
@@ -22,7 +23,7 @@ import type { Fault } from "../scenario/faults.ts"
 import type { PartitionPlace, Scenario } from "../scenario/scenario.ts"
 import { EventSchedule } from "../scheduler/schedule.ts"
 import { CALLS_AFTER_HEALING } from "../checkers/tail.ts"
-import type { Workload } from "../workloads/workload.ts"
+import { definitionsOf, type Workload } from "../workloads/workload.ts"
 import type { BrokenLogSnapshot, PhasedWorld } from "./world.ts"
 
 /** Virtual time that callers get to complete their calls after the last fault. */
@@ -177,6 +178,11 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
       name: replica,
       journalRandom: new Random(`journal ${seed}/${index}`),
     }))
+    if (scenario.hasTables === true && mode.storage === "copies")
+      disk.pages = new SimulatedPages(
+        { index: this.#place.partition, types: new Set(definitionsOf(workload).keys()) },
+        (kind) => this.count(kind),
+      )
     return new SimulatedReplica({
       schedule,
       network,

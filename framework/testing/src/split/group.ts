@@ -10,6 +10,7 @@ import { SimulatedMachine } from "./machine.ts"
 import { SplitMonitor } from "./monitor.ts"
 import { LIMITED_CALLER, SimulatedPartition, type SplittingMode, witnessesOf } from "./partition.ts"
 import type { GroupPlan, SplitScenario } from "./scenario.ts"
+import { withTabledAccounts } from "./workload.ts"
 
 const SUPERVISOR_POLL_MS = 50
 const ROLLBACK_AFTER_MS = 15_000
@@ -51,7 +52,8 @@ export class SimulatedGroup {
     this.name = name
     this.plan = plan
     this.mode = mode.replication(plan.each)
-    this.workload = mode.workloadOf(name)
+    const plain = mode.workloadOf(name)
+    const workload = (this.workload = root.scenario.hasTables === true ? withTabledAccounts(plain) : plain)
     this.#root = root
     this.#random = new Random(`${name} ${root.scenario.seed}`)
     this.#published = [plan.created]
@@ -60,7 +62,7 @@ export class SimulatedGroup {
       { length: this.mode.replicas + plan.each.spares },
       (_, index) => this.#createMachine(index),
     ))
-    const common = { root, plan, mode, machines, observer: this.monitor, toChannels }
+    const common = { root, plan, mode, workload, machines, observer: this.monitor, toChannels }
     this.partitions = Array.from(
       { length: partitionsMax },
       (_, index) =>

@@ -56,6 +56,7 @@ interface PartitionOptions {
   readonly address: PartitionAddress
   readonly plan: GroupPlan
   readonly mode: SplittingMode
+  readonly workload: Workload
   readonly machines: ReadonlyArray<SimulatedMachine>
   readonly observer: HostObserver
   readonly toChannels: (from: DividingHost, output: ChannelOutput) => void
@@ -72,7 +73,7 @@ export class SimulatedPartition {
   readonly events = new EventService(this, (index, honest) => this.#distort(index, honest))
   hasLog: boolean
 
-  constructor({ root, address, plan, mode, machines, observer, toChannels }: PartitionOptions) {
+  constructor({ root, address, plan, mode, workload, machines, observer, toChannels }: PartitionOptions) {
     this.address = address
     this.name = formatAddress(address)
     this.hasLog = address.partition < plan.created
@@ -84,6 +85,7 @@ export class SimulatedPartition {
       seed: new Random(`${seed} ${this.name}`).bits(),
       durationMs,
       network,
+      hasTables: root.scenario.hasTables === true,
       clients: clients + 1,
       place: { ...address, partitions: plan.created, tags: plan.startsWithTags, logId: this.name },
       pool: {
@@ -97,7 +99,7 @@ export class SimulatedPartition {
       replication: (own: Scenario) => mode.replication(own),
       createRun: (world: World, random: Random) => mode.createRun(world as PartitionWorld, random, machines), // it has `scenario`
     }
-    this.world = new Simulation(scenario, mode.workloadOf(address.group), run, root.schedule, {
+    this.world = new Simulation(scenario, workload, run, root.schedule, {
       idPrefixOf: (client) => `${client === "c0" ? LIMITED_CALLER : "other"}--${CLIENT_CAPABILITY_MARKS}`,
       wrapHooks: (hooks, index) => {
         const host = this.hosts[index] as DividingHost // each machine has one

@@ -1,9 +1,10 @@
-import { type ActorContext, Command, Query } from "@lockstep/actor"
-import type { GroupName } from "@lockstep/core"
+import { type ActorContext, Command, defineActor, Query, Replicated } from "@lockstep/actor"
+import { type GroupName, Table } from "@lockstep/core"
 import type { Random } from "../scheduler/random.ts"
-import { Account } from "../workloads/accounts.ts"
+import { Account, type Ledger } from "../workloads/accounts.ts"
 import { type ActorName, addressOf, BANK, nextCallTo, SHOP } from "../workloads/payments.ts"
-import type { WorkloadCall } from "../workloads/workload.ts"
+import { changeLines } from "../workloads/tables.ts"
+import type { Workload, WorkloadCall } from "../workloads/workload.ts"
 
 export const GROUPS = [SHOP, BANK] as const
 
@@ -39,6 +40,55 @@ export class StampedAccount extends Account {
     return this.stampIds
   }
 }
+
+/** Gives the accounts a table, which their calls and messages change. No oracle replays them, so a `Map` must agree. */
+export function withTabledAccounts(workload: Workload): Workload {
+  const { type: name, version, mode, messaging, onError } = defineActor(workload.actorClass)
+  const Base = workload.actorClass as typeof StampedAccount // a mode's `Shop` or `Bank`
+
+  @Replicated({ name, version, mode, messaging, onError })
+  class TabledAccount extends Base {
+    lines = new Table<string, string>()
+    /** The seeds of all changes. They take less room than the lines. */
+    seeds: Array<number> = []
+
+    @Command()
+    override stamp(id: string, context: ActorContext): number {
+      this.#change(context.seq)
+      return super.stamp(id, context)
+    }
+
+    @Command()
+    override credit(
+      token: string,
+      amount: number,
+      route: ReadonlyArray<string>,
+      padding: string,
+      context: ActorContext,
+    ): void {
+      if (this.seeds.length < CHANGES_BY_PAYMENTS_MAX) this.#change(context.seq)
+      super.credit(token, amount, route, padding, context)
+    }
+
+    @Query()
+    override ledger(): Ledger {
+      const [ledger, expected] = [super.ledger(), new Map<string, string>()]
+      for (const seed of this.seeds) changeLines(expected, seed)
+      const isRight = [...this.lines].join() === Array.from(expected, String).toSorted().join()
+      return isRight ? ledger : { ...ledger, anomalies: ["a table differs from a Map with the same changes"] }
+    }
+
+    #change(seq: number): void {
+      const seed = (seq % 1000) * 1000 + this.seeds.length
+      this.seeds.push(seed)
+      changeLines(this.lines, seed)
+    }
+  }
+  return { ...workload, actorClass: TabledAccount }
+}
+
+/** Payments come in dozens, and would make a world slow. */
+const CHANGES_BY_PAYMENTS_MAX = 12
 
 /** Generates a call to an actor of the group. The shop also hosts the class `Hold`. */
 export function nextCallIn(group: GroupName, random: Random): WorkloadCall {

@@ -127,12 +127,12 @@ function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
   const { recorder } = run
   const { records, scenario, workload } = run.world
   const { setting } = scenario
-  const { actorClass, invariants } = workload
+  const { actorClass, invariants, refusals } = workload
   const definition = defineActor(actorClass)
   const primary = lastPrimary(run)
   const history = primary === undefined ? [] : recorder.historyOf(primary)
   const definitions = definitionsOf(workload)
-  const final = replayHistory(history, { records, definition, definitions, invariants })
+  const final = replayHistory(history, { records, definition, definitions, invariants, refusals })
   for (const [name, detail] of final.broken) findings.report(`user-defined invariant: ${name}`, [detail])
   findings.report("each recorded outcome matches a sequential replay of the commands", final.wrong)
   findings.report("a message executes only once it is committed", run.handlers.check(history, definitions))

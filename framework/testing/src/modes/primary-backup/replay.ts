@@ -1,6 +1,17 @@
 import { type ActorDefinition, decodeActorFromRow, isDeletedRow, isTombstone } from "@lockstep/actor"
-import { ActorError, type CanonicalValue, decodeOutcomes, encode, type Outcome } from "@lockstep/core"
+import {
+  ActorError,
+  type CanonicalValue,
+  decodeOutcomes,
+  encode,
+  type Outcome,
+  PAGE_TYPE,
+  Table,
+  tableOf,
+  tablesIn,
+} from "@lockstep/core"
 import { callMethodWithRollback } from "../../checkers/atomically.ts"
+import { pageRowIdOf } from "../../checkers/pages.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
 import type { HistoryNode } from "./history-recorder.ts"
 import type { ReferenceExecution } from "../../world-checks/order.ts"
@@ -49,6 +60,7 @@ interface ReplayOptions {
   /** All hosted classes. Only messages reach the others, so the replay checks only their invariants. */
   readonly definitions?: ReadonlyMap<string, ActorDefinition>
   readonly invariants: Workload["invariants"]
+  readonly refusals?: Workload["refusals"]
 }
 
 /**
@@ -77,7 +89,7 @@ export function replayHistory(
   const queries = queriesByPosition(records)
   const executions = new Map<string, ReadonlyArray<ReferenceExecution>>()
   const wrong: Array<string> = []
-  const actors = new Map<string, object | undefined>()
+  const [actors, pages] = [new Map<string, object | undefined>(), new Map<string, Uint8Array>()]
   const perform = (call: WorkloadCall, recorded: CallOutput | undefined): CallOutput | undefined => {
     const actor = actors.get(call.key) ?? new definition.actorClass()
     actors.set(call.key, actor)
@@ -105,13 +117,13 @@ export function replayHistory(
     const executed = executedCommandsOfJournalRecord(record)
     const made = executed.flatMap(({ id }) => calls.get(id) ?? [])
     const trustedKeys = keysOfNondeterministic(made, definition)
-    for (const { type, key, actor } of trustedActorsOf(record, trustedKeys, of)) {
+    for (const { type, key, actor } of trustedActorsOf(record, trustedKeys, of, pages)) {
       if (record.count === 0) checkInvariants(actor, key, `the messages at position ${position}`)
       if (type === definition.type) actors.set(key, actor)
     }
     for (const { id, index, outcome } of executed) {
       const call = calls.get(id)
-      const recorded = recordedOutputOf(outcome)
+      const recorded = recordedOutputOf(outcome, of.refusals?.[call?.member ?? ""])
       if (call === undefined) {
         wrong.push(`command ${id} at position ${position} was never sent by a client`)
         continue
@@ -140,18 +152,37 @@ function keysOfNondeterministic(
   return new Set(calls.filter((call) => isNondeterministic(call, definition)).map(({ key }) => key))
 }
 
-/** Decodes the actors that a record's handlers or nondeterministic calls have left. A deleted one is undefined. */
+/**
+ * Decodes the actors that a record's handlers or nondeterministic calls have left. A deleted one is undefined. Adds the
+ * record's pages to `pages`.
+ */
 function trustedActorsOf(
   { rows, count }: HistoryNode["record"],
   trustedKeys: ReadonlySet<string>,
   { definition, definitions }: ReplayOptions,
+  pages: Map<string, Uint8Array>,
 ): ReadonlyArray<{ readonly type: string; readonly key: string; readonly actor: object | undefined }> {
+  for (const { type, id, bytes } of rows) if (type === PAGE_TYPE) pages.set(id, bytes)
   return rows.flatMap(({ type, key, bytes }) => {
     const ofRow = type === definition.type ? definition : definitions?.get(type)
     if (ofRow === undefined || (count > 0 && !trustedKeys.has(key))) return []
     const isGone = isDeletedRow(bytes) || isTombstone(bytes)
-    return [{ type, key, actor: isGone ? undefined : decodeActorFromRow(ofRow, bytes).actor }]
+    const actor = isGone ? undefined : decodeActorFromRow(ofRow, bytes).actor
+    if (actor !== undefined) detachTables(actor, { type, key }, pages)
+    return [{ type, key, actor }]
   })
+}
+
+/** Copies the entries of a decoded actor's pages into tables that have none. */
+function detachTables(
+  actor: object,
+  name: { readonly type: string; readonly key: string },
+  pages: ReadonlyMap<string, Uint8Array>,
+): void {
+  const read = (tree: number, page: number): Buffer =>
+    Buffer.from(pages.get(pageRowIdOf(name, tree, page)) ?? [])
+  for (const [field, slot] of tablesIn(actor))
+    Reflect.set(actor, field, new Table(tableOf({ ...slot, binding: { read, charge: () => undefined } })))
 }
 
 function isNondeterministic(call: WorkloadCall, definition: ActorDefinition): boolean {
@@ -160,7 +191,8 @@ function isNondeterministic(call: WorkloadCall, definition: ActorDefinition): bo
   return called !== undefined && (called.args ?? call.args).length < called.parameters
 }
 
-function recordedOutputOf(outcome: Outcome): CallOutput {
+function recordedOutputOf(outcome: Outcome, refusal: "always" | "sometimes" | undefined): CallOutput {
+  if (outcome._tag === "Refused" && refusal !== undefined) return { returned: undefined }
   if (outcome._tag === "Returned") return { returned: bareCopyOf(outcome.value) }
   if (outcome._tag === "Threw") return { threw: outcome.code, data: bareCopyOf(outcome.data) }
   return { threw: `refused: ${outcome.reason}: ${outcome.detail}` }

@@ -50,15 +50,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
     compareWithReference(records, reference, findings)
     for (const record of records) if (isUnlogged(record, reference)) world.count("read: outside the log")
     if (survives) findings.report("a new group answers nothing before its first build", findEarlyAnswers(run))
-    if (survives)
-      findings.report(
-        "no replica halts while the log is intact",
-        run.world.replicas.flatMap(({ replica, halts }, i) =>
-          (run.isLiar(i) || run.hasFlipped(i) ? [] : halts).map(
-            ({ reason, detail }) => `${replica}: ${reason}: ${detail}`,
-          ),
-        ),
-      )
+    if (survives) findings.report("no replica halts while the log is intact", findUnexpectedHalts(run))
   } else {
     findings.report("replicas detect a corrupted log and halt", checkBrokenLogDetected(world))
     findings.report(
@@ -84,6 +76,16 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
     primaries: {},
     outOfSteps: linearizable?._tag === "OutOfSteps" ? 1 : 0,
   }
+}
+
+/** A replica halts once for each damaged page that it has read. */
+function findUnexpectedHalts(run: StateMachineRun): ReadonlyArray<string> {
+  return run.world.replicas.flatMap(({ replica, halts }, i) => {
+    let damaged = run.world.disks[i]?.pages?.damagedCount ?? 0
+    return (run.isLiar(i) || run.hasFlipped(i) ? [] : halts)
+      .filter(({ reason }) => reason !== "store-damaged" || damaged-- <= 0)
+      .map(({ reason, detail }) => `${replica}: ${reason}: ${detail}`)
+  })
 }
 
 /** Checks that the group has kept serving, and has recovered from its faults. */

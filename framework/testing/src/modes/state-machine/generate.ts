@@ -7,6 +7,7 @@ import { EFFECTIVELY_UNLIMITED, Random } from "../../scheduler/random.ts"
 import type { ScenarioPurpose, ScenarioConstraints } from "../../scenario/scenario.ts"
 import type { MembershipChange } from "../../cluster/operator.ts"
 import { generateSessionLimits } from "../../scenario/session-limits.ts"
+import { TABLE_WORKLOADS } from "../../workloads/tables.ts"
 import { WORKLOADS } from "../../workloads/workloads.ts"
 import { BYZANTINE_BEHAVIOURS } from "./liar.ts"
 import { maybeAddRateLimits } from "./rate-limits.ts"
@@ -86,7 +87,7 @@ function withOperations(
   replicas: number,
   limits: ScenarioConstraints,
 ): StateMachineScenario {
-  const workload = WORKLOADS.find(({ name }) => name === scenario.workload)
+  const workload = [...WORKLOADS, ...TABLE_WORKLOADS].find(({ name }) => name === scenario.workload)
   const changed = withMembershipChanges(scenario, replicas, (drawn) =>
     withSuccessorLiar(scenario, replicas, drawn),
   )

@@ -1,0 +1,92 @@
+import type { Mutant } from "./mutant-list.ts"
+
+const IN_WORLDS = { tables: true, seedsMax: 200 } as const
+const PAGES = "actor/src/resident-pages.ts"
+
+/** Deliberate bugs in tables and their pages. */
+export const TABLE_MUTANTS: ReadonlyArray<Mutant> = [
+  {
+    name: "replay-crosses-flush",
+    bug: "a rollback replays calls from before a flush, on the pages from after it",
+    file: "actor/src/actor-table.ts",
+    find: "resident.revertTo(resident.actor)",
+    replace: "void resident",
+    ...IN_WORLDS,
+    seed: 0,
+  },
+  {
+    name: "lost-tree-keeps-pages",
+    bug: "the pages of a cleared, replaced or deleted table stay",
+    file: "actor/src/actor-pages.ts",
+    find: "dropTree(tree, this)",
+    replace: "void tree",
+    ...IN_WORLDS,
+    seed: 0,
+  },
+  {
+    name: "overwrite-forces-no-flush",
+    bug: "a page keeps a value that a command has replaced or deleted",
+    file: "core/src/table/contents.ts",
+    find: "return hidesEntries || ",
+    replace: "return ",
+    ...IN_WORLDS,
+    seed: 0,
+  },
+  {
+    name: "caught-damage-forgotten",
+    bug: "a call counts although its code has caught the error of a damaged page",
+    file: "actor/src/page-source.ts",
+    find: "this.failure ??= { error }",
+    replace: "void error",
+    ...IN_WORLDS,
+    seed: 38,
+  },
+  {
+    name: "page-read-reserves-no-stack",
+    bug: "a state machine reads a page from disk on a nearly full stack",
+    file: PAGES,
+    find: "requireFreeStack()",
+    replace: "",
+    ...IN_WORLDS,
+    seed: 1,
+  },
+  {
+    name: "checkpoint-captures-newer-page",
+    bug: "a checkpoint in progress stores a page as a later call has left it",
+    file: PAGES,
+    find: "this.#changes?.touch(",
+    replace: "resident.actor = page; this.#changes?.touch(",
+    ...IN_WORLDS,
+    seed: 1,
+  },
+  {
+    name: "page-placed-by-own-key",
+    bug: "a split separates pages from their actor",
+    file: "core/src/partition.ts",
+    find: "row.type === PAGE_TYPE",
+    replace: "false",
+    ...IN_WORLDS,
+    mode: "splits",
+    seed: 0,
+  },
+  {
+    name: "pages-recorded-without-actor",
+    bug: "a primary's record has the changed pages, but not their actor's row",
+    file: "replication/src/replica/prepared-batch.ts",
+    find: "changed.concat(pages)",
+    replace: "pages.length > 0 ? pages : changed",
+    ...IN_WORLDS,
+    mode: "primary-backup",
+    seed: 0,
+  },
+  {
+    name: "primary-reserves-no-stack",
+    bug: "a primary reads a page from disk on a nearly full stack",
+    file: "replication/src/storage/checkpointed-rows.ts",
+    find: "requireFreeStack()",
+    replace: "void id",
+    ...IN_WORLDS,
+    mode: "primary-backup",
+    seed: 0,
+  },
+]
