@@ -71,11 +71,12 @@ export function setEntries(
     .entries()
     .some(([name, { contents }]) => contents.size > (sizes?.get(name) ?? Infinity))
   if (how === "create" && isLonger) return { hasKept: true }
+  const scratch = emptyTable(form)
   let hasKept = false
   try {
     for (const [name, key, bytes, position] of entries) {
       const value = decode(bytes, form.values.arguments)
-      emptyTable(form).set(key, value) // unlike `get`, it says why it refuses a key
+      scratch.set(key, value).clear() // unlike `get`, it says why it refuses a key
       if (how === "check") continue
       const slot = own.get(name)
       if (slot === undefined) return invalid(`the actor has no table ${name}`)

@@ -16,6 +16,7 @@ import { BadValue, hasInstance } from "./value.ts"
 /** Checks the entries for one class. Only the replicas can decode an instance of a value class. */
 export class EntryCheck {
   readonly #target: LiveClass
+  readonly #scratch = new Table()
   readonly #portions: Array<Portion> = []
 
   constructor(target: LiveClass) {
@@ -26,7 +27,7 @@ export class EntryCheck {
   encoded(given: InputEntry, line: number, actor: string): EncodedEntry {
     const [key, value] = [given.key as TableKey, given.valueFor(this.#target.fields)] // `set` checks the key
     try {
-      new Table().set(key, value)
+      this.#scratch.set(key, value).clear()
     } catch (cause) {
       const problem = tableRefusalIn(cause)
       throw problem === undefined ? cause : new BadValue(problem)
