@@ -48,7 +48,7 @@ export const TABLE_MUTANTS: ReadonlyArray<Mutant> = [
     find: "requireFreeStack()",
     replace: "",
     ...IN_WORLDS,
-    seed: 1,
+    seed: 4,
   },
   {
     name: "checkpoint-captures-newer-page",
