@@ -209,6 +209,8 @@ describe.each(STAGES)("a table at %s", (_, create) => {
       for (const stage of [filled(1), filled()]) {
         stage.restart(bookWith(2, lines, { 1: (old: Book) => ({ lines: new Table(old.lines) }) }))
         expect(stage.call("entries", "lines")).toMatchObject(refusal(/threw TypeError/))
+        stage.restart(bookWith(2, lines, { 1: (old: Book) => ({ lines: old.lines, count: old.lines.size }) }))
+        expect(stage.call("entries", "lines")).toMatchObject(refusal(/threw TypeError/))
         stage.restart(
           bookWith(2, () => ({ list: [] }), { 1: (old: Book) => ({ list: [], lines: old.lines }) }),
         )

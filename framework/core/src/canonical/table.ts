@@ -86,6 +86,7 @@ export class Table<Key extends TableKey, Value> implements Iterable<[Key, DeepRe
 
   /** The number of entries. */
   get size(): number {
+    checkUnsealed(this.#slot)
     return this.#slot.contents.size
   }
 
@@ -120,7 +121,7 @@ export class Table<Key extends TableKey, Value> implements Iterable<[Key, DeepRe
 
   /** Removes all entries, without reading them. */
   clear(): void {
-    pagesOf(this.#slot)
+    checkUnsealed(this.#slot)
     this.#slot.contents = EMPTY_TABLE
   }
 
@@ -254,8 +255,13 @@ function formOf({ values }: TableSlot): ValueForm {
   return (values ?? valueClassesOfProcess()).wire
 }
 
-function pagesOf({ binding }: TableSlot): PageReader {
-  if (binding !== "sealed") return binding ?? UNBOUND
+function pagesOf(slot: TableSlot): PageReader {
+  checkUnsealed(slot)
+  return typeof slot.binding === "object" ? slot.binding : UNBOUND
+}
+
+function checkUnsealed({ binding }: TableSlot): void {
+  if (binding !== "sealed") return
   throw new TypeError(
     "a migration can keep, rename or drop a table, but cannot read or write it. Rewrite its entries with commands",
   )
