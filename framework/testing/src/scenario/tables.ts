@@ -24,6 +24,9 @@ function maybeDamageLivePage(scenario: Scenario): Scenario {
   const { seed, events, durationMs, purpose } = scenario
   const first = events.find(isReplicaFault)
   if (first === undefined || purpose !== "survive" || "groups" in scenario) return scenario
+  // A replica that gets its build too early already uses up the fault that the group tolerates.
+  const { upgrade } = scenario as { readonly upgrade?: { readonly tooEarly?: number } } // a state machine's plan
+  if (upgrade?.tooEarly !== undefined) return scenario
   if (!new Random(`pages ${seed}`).chance(0.4)) return scenario
   const damage = { ...first, kind: "disk-rotten", isLive: true, durationMs: durationMs - first.atMs }
   return {
