@@ -14,17 +14,17 @@ export class SimulatedPages {
   damagedCount = 0
   readonly #partition: PagedPartition
   readonly #count: (kind: string) => void
-  #damagesNextRead = false
+  #mayDamage: (() => boolean) | undefined
 
   constructor(partition: PagedPartition, count: (kind: string) => void) {
     this.#partition = partition
     this.#count = count
   }
 
-  /** Returns a function that calls the damage off. */
-  damageNextRead(): () => void {
-    this.#damagesNextRead = true
-    return () => (this.#damagesNextRead = false)
+  /** Damages the next read that comes while the group can lose this disk. Returns a function that calls this off. */
+  damageNextRead(isAllowed: () => boolean): () => void {
+    this.#mayDamage = isAllowed
+    return () => (this.#mayDamage = undefined)
   }
 
   /** Returns what the replica gets for a stored row. */
@@ -36,8 +36,8 @@ export class SimulatedPages {
       throw new Malformed("a page was read on a nearly full stack") // user code could catch an overflow
     }
     this.#count("page: read from disk")
-    if (!this.#damagesNextRead) return bytes
-    this.#damagesNextRead = false
+    if (this.#mayDamage?.() !== true) return bytes
+    this.#mayDamage = undefined
     this.damagedCount++
     this.#count("page: damaged under a running replica")
     return Uint8Array.from(bytes, (byte, at) => (at === bytes.length - 1 ? byte ^ 1 : byte))

@@ -149,7 +149,11 @@ export class Nemesis {
         disk.wipe()
         return end(() => replica.start())
       case "disk-rotten":
-        if (fault.isLive === true) return end(disk.pages?.damageNextRead() ?? (() => undefined))
+        if (fault.isLive === true)
+          return end(
+            disk.pages?.damageNextRead(() => this.#mode.allowsFault(fault.kind, fault.target)) ??
+              (() => undefined),
+          )
         replica.crash()
         disk.corrupt()
         return end(() => replica.start())
