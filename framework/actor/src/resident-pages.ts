@@ -74,7 +74,7 @@ export class ResidentPages implements PageRows {
     if (page instanceof EncodedActor) return page.bytes
     const cached = disk?.cache.get(key)
     if (disk === undefined || cached !== undefined) return cached
-    requireFreeStack() // the store would take an overflow for damage
+    requireFreeStack() // an overflow must not stop the store halfway
     const bytes = determinismGuard.suspended(() => disk.rows.read(PAGE_TYPE, key))
     if (bytes !== undefined) disk.cache.set(key, bytes)
     return bytes

@@ -187,7 +187,7 @@ export class CheckpointedRows {
     const known = this.#rows.get(id, seen) ?? this.#cache.get(id)
     if (known !== undefined) return unlessDeleted(known)
     if (this.#options.shelf === undefined || !this.#tree.has(id)) return undefined
-    if (isPageRowId(id)) requireFreeStack() // user code reads pages, and the store would take an overflow for damage
+    if (isPageRowId(id)) requireFreeStack() // user code reads pages, and an overflow must not stop the store halfway
     const bytes = this.#options.shelf.read(id)
     if (bytes === undefined || !this.#tree.holds(id, bytes)) throw damagedRowError(id)
     this.#cache.set(id, bytes)
