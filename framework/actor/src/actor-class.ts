@@ -22,6 +22,8 @@ export interface ActorDefinition {
   readonly values: ValueClasses
   /** Whether the constructor creates a `Table`. If not, no field may hold one. */
   readonly hasTables: boolean
+  /** The fields in which it does so. They always hold one. */
+  readonly tableFields: ReadonlyArray<string>
   /** How long an actor lives after its last command. Undefined if it does not expire. */
   readonly expiresAfterMs: number | undefined
   /**

@@ -10,6 +10,7 @@ import {
   type PageWriter,
   type TableBinding,
   tablesIn,
+  tableSlotOf,
   Unsupported,
 } from "@lockstep/core"
 
@@ -37,9 +38,9 @@ export class ActorPages implements TableBinding, PageWriter {
   trees: ReadonlyArray<PageTree>
   /** The size of the pages that have been written, and an estimate of those that settling will write. */
   bytes = 0
+  isClosed = false
   readonly #rows: PageRows
   readonly #actor: { readonly type: string; readonly key: string }
-  #isClosed = false
   #callBytes = 0
   #callLeaves: Set<string> | undefined
 
@@ -58,11 +59,11 @@ export class ActorPages implements TableBinding, PageWriter {
 
   /** Stops the tables and iterators that user code has kept, because later calls change the pages under them. */
   close(): void {
-    this.#isClosed = true
+    this.isClosed = true
   }
 
   read(tree: number, page: number): Buffer {
-    if (this.#isClosed) throw new TypeError("a table can be used only during a call of its actor")
+    if (this.isClosed) throw new TypeError("a table can be used only during a call of its actor")
     return asBuffer(this.#rows.read(pageKeyOf(this.#actor, tree, page)))
   }
 
@@ -92,6 +93,7 @@ export class ActorPages implements TableBinding, PageWriter {
   /** Deletes the trees that no field holds any more, and flushes the buffers that are due. Returns true if it did either. */
   settle(actor: object | undefined): boolean {
     const tables = actor === undefined ? [] : tablesIn(actor).map(([, table]) => table)
+    for (const table of tables) table.binding = this // a call may have created it
     const isHeld = (id: number): boolean => tables.some(({ contents }) => contents.tree?.id === id)
     const lost = this.trees.filter(({ id }) => !isHeld(id))
     const due = tables.filter(({ contents }) => isFlushDue(contents))
@@ -111,6 +113,18 @@ export const NO_TREES: ReadonlyArray<PageTree> = []
 
 export function treesOf(fields: object): ReadonlyArray<PageTree> {
   return tablesIn(fields).flatMap(([, { contents }]) => contents.tree ?? [])
+}
+
+/** Finds a field that the constructor makes a table, and that holds something else. A deep copy of a table is `{}`. */
+export function findLostTable(fields: object, names: ReadonlyArray<string>): Unsupported | undefined {
+  const name = names.find(
+    (one) => tableSlotOf(Object.getOwnPropertyDescriptor(fields, one)?.value) === undefined,
+  )
+  if (name === undefined) return undefined
+  return new Unsupported(
+    `state.${name}`,
+    "must stay a Table: clear() empties one, and structuredClone() or JSON cannot copy one",
+  )
 }
 
 /** Finds a table that shares its entries with another field, or whose pages are not among the actor's `trees`. */

@@ -21,9 +21,9 @@ export function decodeActorAddingMissingFields(
   row: Uint8Array,
 ): ActorDecodedFromRow & { readonly row: Uint8Array } {
   const { type, version } = definition
-  const { actor, answers } = new EncodedActor(row).activate(definition, { runs: 1 })
+  const { actor, answers, treesBefore } = new EncodedActor(row).activate(definition, { runs: 1 })
   const missing = requiredFields(definition).filter((name) => !Object.hasOwn(actor, name))
-  if (missing.length === 0 || actor instanceof FrozenActor) return { actor, answers, row }
+  if (missing.length === 0 || actor instanceof FrozenActor) return { actor, answers, treesBefore, row }
   const fresh = constructActor(definition)
   const undeclared = Object.keys(actor).find((name) => !Object.hasOwn(fresh, name))
   if (undeclared !== undefined)
@@ -34,7 +34,7 @@ export function decodeActorAddingMissingFields(
     )
   for (const name of missing) Reflect.set(actor, name, Reflect.get(fresh, name))
   const completed = encodeActorRow(version, { actor, answers }, definition.values.wire)
-  return { actor, answers, row: completed instanceof Unsupported ? row : completed }
+  return { actor, answers, treesBefore, row: completed instanceof Unsupported ? row : completed }
 }
 
 const REQUIRED = new WeakMap<ActorDefinition, ReadonlyArray<string>>()

@@ -79,7 +79,8 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     throw new DefinitionError({ actorClass: actorClass.name, problem, remedy })
   }
   const options = readOptions(actorClass)
-  const hasTables = readTables(actorClass, options)
+  const tableFields = readTableFields(actorClass, options)
+  const hasTables = tableFields.length > 0
   const values = readValueClasses(options.name, options.values, hasTables ? "stored" : "refused", fail)
   const { members, helpers } = readMethods(actorClass, options, values.wire)
   const definition: ActorDefinition = Object.freeze({
@@ -91,6 +92,7 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     migrations: readMigrations(options.migrations, options.version, fail),
     values,
     hasTables,
+    tableFields,
     idempotencyPeriodMs: readIdempotencyPeriod(options, fail),
     onError: options.onError ?? "keep",
     idempotencyKeys: options.idempotencyKeys ?? "per-caller",
@@ -199,9 +201,9 @@ function readOptions(actorClass: ActorClass): ReplicatedOptions {
   return { ...options, mode }
 }
 
-/** Returns whether the constructor creates a table. */
-function readTables(actorClass: ActorClass, { mode }: ReplicatedOptions): boolean {
-  const [member] = tablesIn(newActor(actorClass))[0] ?? []
+function readTableFields(actorClass: ActorClass, { mode }: ReplicatedOptions): ReadonlyArray<string> {
+  const fields = tablesIn(newActor(actorClass)).map(([name]) => name)
+  const [member] = fields
   if (member !== undefined && crdtAdapterOf(mode) !== undefined)
     failMember(
       actorClass,
@@ -209,7 +211,7 @@ function readTables(actorClass: ActorClass, { mode }: ReplicatedOptions): boolea
       `the field is a Table, whose concurrent writes the ${mode.kind} mode cannot merge`,
       "Use an ORMap with conflicts: crdt(), or choose stateMachine or primaryBackup",
     )
-  return member !== undefined
+  return fields
 }
 
 function readIdempotencyPeriod(

@@ -1,6 +1,6 @@
-import { checkState, type LargeFieldMarks, Unsupported, type ValueClasses } from "@lockstep/core"
+import { checkState, type LargeFieldMarks, Unsupported } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
-import { type ActorPages, findStrayTable, treesOf } from "./actor-pages.ts"
+import { type ActorPages, findLostTable, findStrayTable, treesOf } from "./actor-pages.ts"
 import { encodedStateOf } from "./row.ts"
 
 // Replicas vote on the texts in this file. Change them only with `SEMANTICS_VERSION`.
@@ -10,25 +10,32 @@ import { encodedStateOf } from "./row.ts"
  * call, or `"copy"` if a copy must replace the actor.
  */
 export function checkKeptState(
-  { values, hasTables }: ActorDefinition,
+  definition: ActorDefinition,
   actor: object,
   prototype: unknown,
   marks: LargeFieldMarks,
   pages: ActorPages | undefined,
 ): Unsupported | "copy" | undefined {
   if (Object.getPrototypeOf(actor) === prototype)
-    return (hasTables && pages && checkTables(actor, values, pages)) || checkState(actor, values, marks)
+    return (
+      (definition.hasTables && pages && checkTables(definition, actor, pages)) ||
+      checkState(actor, definition.values, marks)
+    )
   return new Unsupported(
     "state",
     "has another prototype, as after an assignment to the key __proto__: keep callers' keys in a Map",
   )
 }
 
-function checkTables(actor: object, { wire }: ValueClasses, { trees }: ActorPages): Unsupported | undefined {
-  const stray = findStrayTable(actor, trees)
+function checkTables(
+  { values, tableFields }: ActorDefinition,
+  actor: object,
+  { trees }: ActorPages,
+): Unsupported | undefined {
+  const stray = findLostTable(actor, tableFields) ?? findStrayTable(actor, trees)
   if (stray !== undefined || trees.length === 0 || treesOf(actor).length === trees.length) return stray
   // The pages of a table that has left its field will be deleted, so it must not hide in a large one.
-  const state = encodedStateOf(actor, wire)
+  const state = encodedStateOf(actor, values.wire)
   return state instanceof Unsupported ? state : undefined
 }
 

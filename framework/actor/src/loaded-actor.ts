@@ -20,7 +20,7 @@ import { answersInTombstone, isDeletedRow, isTombstone, rowOfDeletedActor } from
 import type { ActorToExecute, ChangedPage, ExecutionRequest, ExecutorOptions } from "./execution.ts"
 import type { IdempotentCall } from "./idempotency.ts"
 import { IdempotencyCache, type KeyRetention, keyRetentionOf } from "./idempotency-cache.ts"
-import { ActorPages, findStrayTable, NO_TREES } from "./actor-pages.ts"
+import { ActorPages, findLostTable, findStrayTable, NO_TREES } from "./actor-pages.ts"
 import { outlet } from "./logger.ts"
 import type { PageSource } from "./page-source.ts"
 import { StagedPages } from "./staged-pages.ts"
@@ -35,7 +35,6 @@ import {
   encodeActorRow,
   encodedStateOf,
   FrozenActor,
-  needsMigration,
   hasState,
   treesInRow,
   treesOfActor,
@@ -295,8 +294,7 @@ export class LoadedActor implements LargeFieldMarks {
       const decoded = decodeActorAddingMissingFields(definition, row)
       this.#answers = decoded.answers
       this.#row = decoded.row
-      if (needsMigration(definition, row)) this.#trees = treesInRow(row)
-      else if (definition.hasTables) this.#trees = treesOfActor(decoded.actor)
+      this.#trees = decoded.treesBefore ?? (definition.hasTables ? treesOfActor(decoded.actor) : NO_TREES)
       return decoded.actor
     } catch (error) {
       return frozenBy(error)
@@ -354,7 +352,8 @@ export class LoadedActor implements LargeFieldMarks {
   #settle(actor: object | undefined): Unsupported | undefined {
     if (!this.definition.hasTables && this.#trees.length === 0 && this.#open === undefined) return undefined
     const { pages } = this
-    const stray = actor && findStrayTable(actor, pages.trees)
+    const stray =
+      actor && (findLostTable(actor, this.definition.tableFields) ?? findStrayTable(actor, pages.trees))
     if (stray === undefined) asOwnWork(() => pages.settle(actor))
     return stray
   }

@@ -8,7 +8,7 @@ import {
   type ValueClasses,
   type ValueForm,
 } from "@lockstep/core"
-import { findStrayTable, treesOf } from "./actor-pages.ts"
+import { findLostTable, findStrayTable, treesOf } from "./actor-pages.ts"
 import { determinismGuard } from "./guard.ts"
 import { constructActor, runUserCode, SITE_RULES_5, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
 
@@ -281,6 +281,11 @@ function checkAndOrderFields(
   )
   if (hidden !== undefined)
     return fail(`kept the field ${hidden}, which would hide what its class has under that name`)
+  const lost = findLostTable(
+    fields,
+    tablesIn(fresh).map(([name]) => name),
+  )
+  if (lost !== undefined) return fail(`returned a wrong field: ${lost.message}`)
   const [table] = (form.values.tables === "refused" && tablesIn(fields)[0]) || []
   if (table !== undefined) return fail(`kept the Table ${table}, but the class's constructor creates none`)
   return encodeState(

@@ -17,7 +17,6 @@ import {
 import type { ActorDefinition } from "./actor-class.ts"
 import { Refusal } from "./admission.ts"
 import { FrozenActor } from "./row.ts"
-import { constructActor } from "./user-code.ts"
 
 // Replicas vote on the results and the refusal details in this file. Change them only with `SEMANTICS_VERSION`.
 
@@ -110,7 +109,7 @@ export function admitTables(
 ): Refusal | undefined {
   const tables = tablesIn(fields)
   if (!definition.hasTables) return tables.length === 0 ? undefined : invalid(NO_TABLES)
-  for (const [name] of tablesIn(constructActor(definition)))
+  for (const name of definition.tableFields)
     if (Object.hasOwn(fields, name) && tableSlotOf(Reflect.get(fields, name)) === undefined)
       return invalid(`${name} must be a Table`)
   const pointing = pointerRefusal(fields)

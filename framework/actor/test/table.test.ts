@@ -168,6 +168,31 @@ describe.each(STAGES)("a table at %s", (_, create) => {
     expect(run(stage, (self) => void (self.lines = kept))).toMatchObject(refusal(/of an earlier call/))
   })
 
+  it("stops even a small table and its ranges between the calls of its actor", () => {
+    const stage = create(Book)
+    let [kept, range] = [new Table<number, unknown>(), new Table().range()]
+    run(stage, (self) => {
+      self.lines = new Table([[1, "own"]])
+      if (kept.size === 0) kept = self.lines // and not the copy that checks determinism
+    })
+    expect(() => kept.set(2, "leaked")).toThrow("only during a call of its actor")
+    run(stage, ({ lines }) => void (range = lines.range()))
+    expect(() => range.next()).toThrow("only during a call of its actor")
+    expect(stage.value("line", 2)).toBeUndefined()
+  })
+
+  it("stays in its field", () => {
+    const stage = filled()
+    for (const replace of [structuredClone, () => null]) {
+      const outcome = run(stage, (self) => void Reflect.set(self, "lines", replace(self.lines)))
+      expect(outcome).toMatchObject(refusal(/state\.lines must stay a Table/))
+    }
+    expect(run(stage, ({ lines }) => lines.range())).toMatchObject({
+      detail: expect.stringMatching(/iterator: call its toArray/),
+    })
+    expect(stage.value("line", 7)).toMatch("line 7;")
+  })
+
   it("fails the replica if a page is damaged, even if the method catches the error", () => {
     const stage = filled()
     stage.isDamaged = true
@@ -215,6 +240,8 @@ describe.each(STAGES)("a table at %s", (_, create) => {
           bookWith(2, () => ({ list: [] }), { 1: (old: Book) => ({ list: [], lines: old.lines }) }),
         )
         expect(stage.call("entries", "list")).toMatchObject(refusal(/kept the Table lines/))
+        stage.restart(bookWith(2, lines, { 1: (old: Book) => structuredClone({ lines: old.lines }) }))
+        expect(stage.call("entries", "lines")).toMatchObject(refusal(/state\.lines must stay a Table/))
         stage.restart(bookWith(2, lines, { 1: (old: Book) => ({ lines: old.lines }) }))
         expect(stage.value("entries", "lines")).toContainEqual([0, expect.stringMatching("line 0;")])
       }

@@ -139,6 +139,20 @@ describe("a table without a replica", () => {
     expect(() => table.range({ limit: -1 })).toThrow(/limit/)
   })
 
+  it("takes pairs like a Map, and says so", () => {
+    expect([
+      ...new Table([
+        [2, "a"],
+        [1, "b"],
+        [2, "c"],
+      ]),
+    ]).toEqual([
+      [1, "b"],
+      [2, "c"],
+    ])
+    expect(refusalOf(() => new Table(["ada", "grace"] as any))).toMatch("pass array.entries()")
+  })
+
   it("prints its entries", () => {
     expect(inspect(new Table([[1, "a"]]))).toBe("Table(1) { 1 => 'a' }")
   })

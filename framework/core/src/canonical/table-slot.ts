@@ -13,6 +13,8 @@ export interface TableSlot {
 
 /** Connects a table with its actor's pages. */
 export interface TableBinding extends PageReader {
+  /** True once the call has ended. The table and its ranges then refuse every read and write. */
+  readonly isClosed?: boolean
   /** Counts a write towards the limits of the running call. Returns the limit that it exceeds, if any. */
   charge(bytes: number, tree: number | undefined, leaf: number | undefined): string | undefined
 }

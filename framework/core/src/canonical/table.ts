@@ -1,7 +1,7 @@
 /// <reference lib="esnext.iterator" preserve="true" />
 import { ByteReader, ByteWriter, TooLong } from "../bytes.ts"
 import { isStackOverflow } from "../stack-overflow.ts"
-import { EMPTY_TABLE, entriesIn, valueIn, withEntry } from "../table/contents.ts"
+import { contentsOf, EMPTY_TABLE, entriesIn, valueIn, withEntry } from "../table/contents.ts"
 import { decodeKey, encodeKey, KEY_BYTES_MAX, keyBytesOf, keyRangeOf, type TableKey } from "../table/key.ts"
 import { type PageEntry, weightOf } from "../table/page.ts"
 import type { PageReader } from "../table/page-tree.ts"
@@ -59,7 +59,8 @@ type MethodsOf<Value> = {
  * pays only for those that it uses. It works with `stateMachine` and `primaryBackup`.
  *
  * A key is a finite number, a string, or an array of those, of up to 512 bytes. A value is anything that a method may
- * return except `undefined`, of up to 64 KiB. `set` and `get` copy it, so call `set` again to store a change.
+ * return except `undefined`, of up to 64 KiB. `set` and `get` copy it, so call `set` again to store a change. Every method
+ * throws a TypeError for a key of another kind.
  *
  * @example
  * ```ts
@@ -81,12 +82,18 @@ export class Table<Key extends TableKey, Value> implements Iterable<[Key, DeepRe
   constructor(entries: Iterable<readonly [Key, Value]> = []) {
     if (new.target !== Table) throw new TypeError("a class cannot extend Table")
     sharedTables.slots.set(Object.freeze(this), this.#slot)
-    for (const [key, value] of entries) setEntry(this.#slot, key, value)
+    const byKey = new Map<string, string>()
+    for (const entry of entries) {
+      if (!Array.isArray(entry))
+        throw refusal("new Table() takes pairs of a key and a value: pass array.entries()")
+      byKey.set(...encodeEntry(this.#slot, entry[0], entry[1]))
+    }
+    if (byKey.size > 0) this.#slot.contents = contentsOf([...byKey].toSorted(([a], [b]) => (a < b ? -1 : 1)))
   }
 
   /** The number of entries. */
   get size(): number {
-    checkUnsealed(this.#slot)
+    checkUsable(this.#slot)
     return this.#slot.contents.size
   }
 
@@ -108,7 +115,9 @@ export class Table<Key extends TableKey, Value> implements Iterable<[Key, DeepRe
    * method catches that error, its call is undone and refused with `StateUnsupported`.
    */
   set(key: Key, value: DeepReadonly<Value>): this {
-    setEntry(this.#slot, key, value)
+    const entry = encodeEntry(this.#slot, key, value)
+    checkRoom(this.#slot, entry)
+    write(this.#slot, entry)
     return this
   }
 
@@ -121,7 +130,7 @@ export class Table<Key extends TableKey, Value> implements Iterable<[Key, DeepRe
 
   /** Removes all entries, without reading them. */
   clear(): void {
-    checkUnsealed(this.#slot)
+    checkUsable(this.#slot)
     this.#slot.contents = EMPTY_TABLE
   }
 
@@ -137,10 +146,13 @@ export class Table<Key extends TableKey, Value> implements Iterable<[Key, DeepRe
       options[name] === undefined ? undefined : keyText(options[name], "bound"),
     )
     const [slot, range] = [this.#slot, keyRangeOf({ gt, gte, lt, lte, prefix })]
-    const form = formOf(slot)
+    const [form, { binding }] = [formOf(slot), slot]
     return entriesIn(slot.contents, pagesOf(slot), range, reverse ? "reverse" : "forward")
       .take(limit)
-      .map(([key, value]) => [decodeKey(key) as Key, decodeTableValue(value, form) as DeepReadonly<Value>]) // as `set` took them
+      .map(([key, value]) => {
+        checkUsable({ binding })
+        return [decodeKey(key) as Key, decodeTableValue(value, form) as DeepReadonly<Value>] // as `set` took them
+      })
   }
 
   /** Returns all entries, like `range()`. */
@@ -159,11 +171,13 @@ Object.defineProperty(Table, Symbol.hasInstance, {
 })
 
 Object.defineProperty(Table.prototype, Symbol.for("nodejs.util.inspect.custom"), {
-  value(this: Table<TableKey, unknown>, depth: number, options: object, inspect: Inspect) {
-    const { contents, binding } = tableSlotOf(this) ?? {}
-    if (contents === undefined || contents.tree !== undefined || binding === "sealed")
-      return `Table(${contents?.size ?? 0})`
-    return inspect(new Map(this), { ...options, depth }).replace("Map", "Table")
+  value(this: object, depth: number, options: object, inspect: Inspect) {
+    const slot = tableSlotOf(this)
+    if (slot === undefined || slot.contents.tree !== undefined) return `Table(${slot?.contents.size ?? 0})`
+    return inspect(new Map(tableOf({ ...slot, binding: undefined })), { ...options, depth }).replace(
+      "Map",
+      "Table",
+    )
   },
 })
 
@@ -203,19 +217,21 @@ const VALUE_BYTES_MAX = 64 * 1024
 const PAGE_COUNT_MAX = 250_000
 const NO_KEY = "a table's key must be a finite number, a well-formed string, or an array of those"
 
-function setEntry(slot: TableSlot, key: unknown, value: unknown): void {
+function encodeEntry(slot: TableSlot, key: unknown, value: unknown): PageEntry {
   const text = encodeKey(key)
   if (text === undefined) throw refusal(NO_KEY)
   if (keyBytesOf(text) > KEY_BYTES_MAX)
     throw refusal(`a table's key has ${keyBytesOf(text)} bytes, but the limit is ${KEY_BYTES_MAX}`)
   if (value === undefined) throw refusal("a table's value is undefined: use null, or delete the entry")
-  const encoded = encodeValue(value, formOf(slot))
+  return [text, encodeValue(value, formOf(slot))]
+}
+
+function checkRoom(slot: TableSlot, [key, value]: PageEntry): void {
   const isFull = (slot.contents.tree?.pageCount ?? 0) >= PAGE_COUNT_MAX
-  if (isFull && encoded.length > (valueIn(slot.contents, pagesOf(slot), text)?.length ?? 0))
+  if (isFull && value.length > (valueIn(slot.contents, pagesOf(slot), key)?.length ?? 0))
     throw refusal(
       `a table has reached its limit of ${PAGE_COUNT_MAX} pages, about 1 GB: delete entries, or divide them among several tables or actors`,
     )
-  write(slot, [text, encoded])
 }
 
 function write(slot: TableSlot, entry: PageEntry): void {
@@ -256,19 +272,22 @@ function formOf({ values }: TableSlot): ValueForm {
 }
 
 function pagesOf(slot: TableSlot): PageReader {
-  checkUnsealed(slot)
+  checkUsable(slot)
   return typeof slot.binding === "object" ? slot.binding : UNBOUND
 }
 
-function checkUnsealed({ binding }: TableSlot): void {
-  if (binding !== "sealed") return
+function checkUsable({ binding }: Pick<TableSlot, "binding">): void {
+  if (binding !== "sealed" && binding?.isClosed !== true) return
+  if (binding !== "sealed") throw new TypeError(OUTSIDE_CALL)
   throw new TypeError(
     "a migration can keep, rename or drop a table, but cannot read or write it. Rewrite its entries with commands",
   )
 }
 
+const OUTSIDE_CALL = "a table can be used only during a call of its actor"
+
 const UNBOUND: PageReader = {
   read() {
-    throw new TypeError("a table can be used only during a call of its actor")
+    throw new TypeError(OUTSIDE_CALL)
   },
 }

@@ -60,6 +60,9 @@ function formatKey(key: unknown): string {
 /** Says why an object with this prototype is not data, and what to do. */
 export function instanceReasonOf(prototype: object | null): string {
   const name = classNameOf(prototype)
+  const tag: unknown = prototype && Object.getOwnPropertyDescriptor(prototype, Symbol.toStringTag)?.value
+  if (name === undefined && typeof tag === "string" && tag.includes("Iterator"))
+    return "is an iterator: call its toArray()"
   if (name === undefined)
     return "is an object with a prototype of its own, as after an assignment to the key __proto__: use a plain object, or a Map for keys that callers choose"
   if (name === "Promise") return "is an instance of Promise: use its result"

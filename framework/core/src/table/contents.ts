@@ -41,6 +41,12 @@ export const EMPTY_TABLE: TableContents = {
 
 const BUFFER_BYTES_DUE = 2048
 
+/** Returns a table without pages. The entries must be sorted. */
+export function contentsOf(entries: ReadonlyArray<PageEntry>): TableContents {
+  const bufferBytes = entries.reduce((sum, entry) => sum + weightOf(entry), 0)
+  return { ...EMPTY_TABLE, size: entries.length, buffer: SortedTree.of(entries), bufferBytes }
+}
+
 export function valueIn(contents: TableContents, pages: PageReader, key: string): string | undefined {
   const buffered = contents.buffer.get(key, compare)
   return (buffered === undefined ? findStored(contents, pages, key)?.value : buffered[1]) || undefined
@@ -121,21 +127,11 @@ export function readTableContents(reader: ByteReader): TableContents {
   const tree = readTree(reader)
   const stored = tree && { size: reader.varint(), hidesEntries: reader.flag(), lastKey: read() }
   const entries = Array.from({ length: reader.count() }, (): PageEntry => [read(), read()])
-  let [bufferBytes, previous] = [0, ""]
-  for (const entry of entries) {
-    if (entry[0] <= previous || (entry[1] === "" && stored?.hidesEntries !== true))
-      throw new Malformed("the entries of a table are not in order, or one has no value")
-    bufferBytes += weightOf(entry)
-    previous = entry[0]
-  }
-  return {
-    ...EMPTY_TABLE,
-    size: entries.length,
-    ...stored,
-    tree,
-    buffer: SortedTree.of(entries),
-    bufferBytes,
-  }
+  const isInvalid = ([key, value]: PageEntry, i: number): boolean =>
+    key <= (entries[i - 1]?.[0] ?? "") || (value === "" && stored?.hidesEntries !== true)
+  if (entries.some(isInvalid))
+    throw new Malformed("the entries of a table are not in order, or one has no value")
+  return { ...contentsOf(entries), ...stored, tree }
 }
 
 function findStored(

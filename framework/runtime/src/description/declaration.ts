@@ -90,6 +90,7 @@ export function declareActor<Instance extends object, ClassMode = unknown>(
     idempotencyKeys: "per-caller",
     idempotencyPeriodMs: undefined,
     hasTables: false,
+    tableFields: [],
     expiresAfterMs: undefined,
     mayBeLegacy: false,
     values: declaration.values ? new ValueClasses([]) : NO_VALUES,
