@@ -34,7 +34,10 @@ export class PrimaryBackupAvailability implements AvailabilityRules {
 
   obstacle(replicas: ReadonlyArray<ReplicaHealth>): OutageCause | undefined {
     const { operator, scenario } = this.#world
-    const healthy = replicas.filter(({ isUp, faults }) => isUp && faults.length === 0).map(({ name }) => name)
+    // A damaged page harms its replica only when it is read, and then ends that incarnation.
+    const healthy = replicas
+      .filter(({ isUp, faults }) => isUp && faults.every(({ isLive }) => isLive === true))
+      .map(({ name }) => name)
     const { term } = this.#succession
     if (!this.#termsFromMs.has(term)) this.#termsFromMs.set(term, this.#world.schedule.nowMs)
     const before = this.#healthy
