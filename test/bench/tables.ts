@@ -20,7 +20,7 @@ interface Operation {
   readonly name: string
   readonly checkpointEveryBatches: number
   readonly times: number
-  run(account: Account): Promise<void>
+  readonly run: (account: Account) => Promise<void>
 }
 
 const OPERATIONS: ReadonlyArray<Operation> = [

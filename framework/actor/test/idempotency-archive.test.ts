@@ -179,7 +179,7 @@ describe("the pages of idempotency keys", () => {
 })
 
 it("refuses a period that is no duration", () => {
-  for (const idempotencyPeriod of ["soon", 0, 500, Infinity] as Array<any>)
+  for (const idempotencyPeriod of ["soon", 0, 500, Infinity] as Array<never>)
     expect(() => defineActor(merchantWith({ idempotencyPeriod }))).toThrow(
       /idempotencyPeriod must be a duration/,
     )

@@ -113,7 +113,7 @@ function voted(determinism: Determinism, actorClass = accountOf(everywhere), row
   const bench: Bench = {
     send: async (key, member, ...args) => {
       const outcome = stage.send(actorClass, "ann", member, sent(key, args))
-      row = stage.takeChanges(++seq)[0]?.bytes ?? row
+      row = stage.takeChanges(++seq).find(({ type }) => type === "Account")?.bytes ?? row
       return outcome
     },
     upgraded: () =>
@@ -129,6 +129,7 @@ function voted(determinism: Determinism, actorClass = accountOf(everywhere), row
 function executed(actorClass: new () => object = accountOf(once), first?: Uint8Array, request = {}): Bench {
   let nowMs = 1_700_000_000_000
   let row = first
+  const stored = new Map<string, Uint8Array>()
   const executor = new Executor({
     definitions: defineActors([actorClass]),
     clock: () => nowMs,
@@ -149,10 +150,12 @@ function executed(actorClass: new () => object = accountOf(once), first?: Uint8A
             commands: [{ actor: 0, member, args: sent(key, args), trace: undefined }],
             room: 2 ** 24,
             kind: member === "balance" || member === "fields" ? "query" : "command",
+            readRow: (id) => stored.get(id),
             ...request,
           },
-          ({ outcomes, rows }) => {
+          ({ outcomes, rows, pages = [] }) => {
             row = rows[0] ?? row
+            for (const { id, bytes } of pages) stored.set(id, bytes)
             for (const outcome of decodeOutcomes(outcomes, 1)) resolve(outcome)
           },
         ),
@@ -242,16 +245,16 @@ describe.each<[string, () => Bench]>([
     expect(await ann.send("order-17", "deposit", 5)).toEqual(returned(10))
   })
 
-  it("is evicted after 1,000 other keys or 1 MiB of results", async () => {
+  it("leaves the row after 1,000 other keys or 1 MiB of results, and is still remembered", async () => {
     const ann = start()
     for (let i = 0; i <= 1000; i++) await ann.send(`order-${i}`, "deposit", 1)
     expect(await ann.send("order-1", "deposit", 1)).toEqual(returned(2))
-    expect(await ann.send("order-0", "deposit", 1)).toEqual(returned(1002))
+    expect(await ann.send("order-0", "deposit", 1)).toEqual(returned(1))
     for (let i = 0; i < 20; i++) await ann.send(`page-${i}`, "print", 60_000)
     expect(ann.row.length).toBeLessThan(1_100_000)
-    expect(await ann.send("order-1000", "deposit", 1)).toEqual(returned(1023))
+    expect(await ann.send("order-1000", "deposit", 1)).toEqual(returned(1001))
     expect(await ann.send("page-19", "print", 60_000)).toEqual(returned("x".repeat(60_000)))
-    expect(await ann.send(undefined, "balance")).toEqual(returned(1023))
+    expect(await ann.send(undefined, "balance")).toEqual(returned(1021))
   })
 
   it("stores nothing visible to the class's methods or migrations", async () => {

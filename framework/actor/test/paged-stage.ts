@@ -49,7 +49,9 @@ export abstract class PagedStage {
   }
 
   call(member: string, ...args: ReadonlyArray<unknown>): Outcome {
-    return this.batch([{ member, args }])[0]!
+    const [outcome] = this.batch([{ member, args }])
+    if (outcome === undefined) throw new Error("no outcome was written")
+    return outcome
   }
 
   /** Returns the result of a call that must succeed. */
@@ -194,7 +196,10 @@ export class PrimaryStage extends PagedStage {
     this.#executor.run(
       { ...batch, actors, commands, readRow: (id) => this.read(id), ...this.request },
       (result) => {
-        for (const [i, row] of result.rows.entries()) if (row !== undefined) this.write(actors[i]!.id, row)
+        for (const [i, { id }] of actors.entries()) {
+          const row = result.rows[i]
+          if (row !== undefined) this.write(id, row)
+        }
         for (const { id, bytes } of result.pages ?? []) this.write(id, bytes)
         done(result)
       },

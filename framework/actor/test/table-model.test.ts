@@ -97,9 +97,8 @@ function compare(a: TableKey, b: TableKey): number {
   if (typeof a === "number") return a - Number(b)
   if (typeof a === "string") return Buffer.compare(Buffer.from(a), Buffer.from(String(b)))
   const parts = b as ReadonlyArray<string | number>
-  for (let i = 0; i < Math.min(a.length, parts.length); i++)
-    if (compare(a[i]!, parts[i]!) !== 0) return compare(a[i]!, parts[i]!)
-  return a.length - parts.length
+  const orders = a.slice(0, parts.length).map((one, i) => compare(one, parts[i] ?? one))
+  return orders.find((order) => order !== 0) ?? a.length - parts.length
 }
 
 function startsWith(key: TableKey, prefix: TableKey): boolean {
@@ -210,57 +209,76 @@ function expectedRead({ one, two }: Fields, options: TableRange): unknown {
   return [one.size, one.range(options), two.range()]
 }
 
+/** Runs each step on a stage and on the model, and compares them. */
+class Trial {
+  readonly #stage: PagedStage
+  readonly #onError: keyof typeof SHELVES
+  #model = emptyModel()
+  /** The model at the start of the checkpoint in progress. */
+  #marked: Fields | undefined
+
+  constructor(stage: PagedStage, onError: keyof typeof SHELVES) {
+    this.#stage = stage
+    this.#onError = onError
+  }
+
+  take(next: Step): void {
+    const stage = this.#stage
+    if ("read" in next) this.#read(next.read)
+    else if ("commands" in next) this.#execute(next.commands)
+    else if (next.storage === "mark" && stage instanceof StateMachineStage) {
+      stage.mark()
+      this.#marked = this.#model
+    } else if (next.storage === "finish" && stage instanceof StateMachineStage && this.#marked)
+      this.#finish(stage, this.#marked)
+    else {
+      stage[next.storage === "restart" ? "restart" : "store"]()
+      this.#marked = undefined
+      expectNoLeak(stage)
+    }
+  }
+
+  #read(options: TableRange): void {
+    expect(this.#stage.value("read", options)).toEqual(expectedRead(this.#model, options))
+  }
+
+  #execute(commands: Extract<Step, { commands: unknown }>["commands"]): void {
+    const calls = commands.map(({ changes, ending }) => ({ member: "change", args: [changes, ending] }))
+    const sizes = commands.map(({ changes, ending }) => {
+      const { one, two, writes } = this.#model
+      const draft = { writes, one: new SortedMap(one), two: new SortedMap(two) }
+      apply(draft, changes, () => new SortedMap())
+      if (ending === "delete") this.#model = emptyModel()
+      else if (ending === "return" || (ending === "refuse" && this.#onError === "keep")) this.#model = draft
+      return (ending === "return" || ending === "delete") && draft.one.size
+    })
+    expect(this.#stage.batch(calls).map((outcome) => outcome._tag === "Returned" && outcome.value)).toEqual(
+      sizes,
+    )
+  }
+
+  #finish(stage: StateMachineStage, marked: Fields): void {
+    stage.finishCheckpoint()
+    expectNoLeak(stage)
+    const restored = new StateMachineStage(SHELVES[this.#onError])
+    for (const [id, row] of stage.disk) restored.disk.set(id, row)
+    expect(restored.value("read", {})).toEqual(expectedRead(marked, {}))
+  }
+}
+
 describe.each(STAGES)("the tables at %s", (_, create) => {
   it.each(["keep", "rollback"] as const)(
     "behave like sorted maps and leak no page, with onError: %s",
     (onError) => {
-      const check = (steps: ReadonlyArray<Step>): void => {
+      const steps = fc.array(step, { minLength: 10, maxLength: 40, size: "max" })
+      const check = (given: ReadonlyArray<Step>): void => {
         const stage = create(SHELVES[onError])
-        let model = emptyModel()
-        /** The model at the start of the checkpoint in progress. */
-        let marked: Fields | undefined
-        for (const next of steps) {
-          if ("read" in next) expect(stage.value("read", next.read)).toEqual(expectedRead(model, next.read))
-          else if ("commands" in next) {
-            const calls = next.commands.map(({ changes, ending }) => ({
-              member: "change",
-              args: [changes, ending],
-            }))
-            for (const [i, outcome] of stage.batch(calls).entries()) {
-              const { changes, ending } = next.commands[i]!
-              const draft = { ...model, one: new SortedMap(model.one), two: new SortedMap(model.two) }
-              apply(draft, changes, () => new SortedMap())
-              const succeeds = ending === "return" || ending === "delete"
-              expect(outcome._tag === "Returned" && outcome.value).toBe(succeeds && draft.one.size)
-              if (ending === "delete") model = emptyModel()
-              else if (succeeds || (ending === "refuse" && onError === "keep")) model = draft
-            }
-          } else if (next.storage === "mark" && stage instanceof StateMachineStage) {
-            stage.mark()
-            marked = model
-          } else if (
-            next.storage === "finish" &&
-            stage instanceof StateMachineStage &&
-            marked !== undefined
-          ) {
-            stage.finishCheckpoint()
-            expectNoLeak(stage)
-            const restored = new StateMachineStage(SHELVES[onError])
-            for (const [id, row] of stage.disk) restored.disk.set(id, row)
-            expect(restored.value("read", {})).toEqual(expectedRead(marked, {}))
-          } else {
-            stage[next.storage === "restart" ? "restart" : "store"]()
-            marked = undefined
-            expectNoLeak(stage)
-          }
-        }
-        stage.restart()
-        expect(stage.value("read", {})).toEqual(expectedRead(model, {}))
-        expectNoLeak(stage)
+        const trial = new Trial(stage, onError)
+        for (const next of [...given, { storage: "restart" }, { read: {} }] as const) trial.take(next)
+        stage.value("change", [], "delete")
+        expect(stage.pages()).toEqual([])
       }
-      fc.assert(fc.property(fc.array(step, { minLength: 10, maxLength: 40, size: "max" }), check), {
-        numRuns: runs(150, 4),
-      })
+      fc.assert(fc.property(steps, check), { numRuns: runs(150, 4) })
     },
   )
 })

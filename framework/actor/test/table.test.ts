@@ -1,4 +1,12 @@
-import { type ActorContext, Command, defineActor, type Migrations, Query, Replicated } from "@lockstep/actor"
+import {
+  type ActorContext,
+  Command,
+  defineActor,
+  type ExecutionResult,
+  type Migrations,
+  Query,
+  Replicated,
+} from "@lockstep/actor"
 import { ActorError, decodeOutcomes, Malformed, Table, valueClass } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { type PagedStage, PrimaryStage, STAGES, StateMachineStage } from "./paged-stage.ts"
@@ -15,7 +23,9 @@ const money = valueClass(Money, {
   encode: ({ cents }) => cents,
   decode: (cents) => new Money(cents),
 })
-class Undeclared {}
+class Undeclared {
+  kind = "other"
+}
 valueClass(Undeclared, { name: "Undeclared", encode: () => 0, decode: () => new Undeclared() })
 
 /** The code that the next `run` executes, in place of many methods. */
@@ -74,7 +84,7 @@ function bookWith<Fields extends object>(version: number, create: () => Fields, 
 
     @Command()
     entries(field: string): unknown {
-      return [...(this as any)[field]]
+      return Array.from(Reflect.get(Object(this), field))
     }
   }
   return Next
@@ -320,7 +330,7 @@ describe("a primary", () => {
         throw new ActorError("Caught")
       }
     }
-    const call = () => new Promise<any>((resolve) => stage.run([{ member: "run" }], resolve))
+    const call = () => new Promise<ExecutionResult>((resolve) => stage.run([{ member: "run" }], resolve))
     expect(decodeOutcomes((await call()).outcomes, 1)).toEqual([returned(expect.stringMatching("line 4;"))])
     expect(stage.value("line", 3)).toBe("later")
     stage.isDamaged = true

@@ -5,6 +5,7 @@ import {
   encodeState,
   Malformed,
   Table,
+  type TableKey,
   tableRefusalIn,
   valueClass,
 } from "@lockstep/core"
@@ -109,7 +110,7 @@ describe("a table without a replica", () => {
   })
 
   it("refuses an invalid or oversized entry with the reason, and stays unchanged", () => {
-    const table = new Table<any, unknown>([["é".repeat(256), "x".repeat(65_000)]])
+    const table = new Table<TableKey, unknown>([["é".repeat(256), "x".repeat(65_000)]])
     const refusals = [
       [Number.NaN, 1],
       [[["nested"]], 1],
@@ -120,7 +121,7 @@ describe("a table without a replica", () => {
       [1, new Table()],
       [1, "x".repeat(65_536)],
       [1, Array.from({ length: 1e5 }, () => "x".repeat(1e4))],
-    ].map(([key, value]) => refusalOf(() => table.set(key, value)))
+    ].map(([key, value]) => refusalOf(() => table.set(key as TableKey, value)))
     expect(refusals).toEqual(
       [
         /finite/,
@@ -135,7 +136,7 @@ describe("a table without a replica", () => {
       ].map((text) => expect.stringMatching(text)),
     )
     expect([table.size, table.get("x".repeat(1000))]).toEqual([1, undefined])
-    expect(() => table.get(undefined)).toThrow(/finite number/)
+    expect(() => table.get(undefined as never)).toThrow(/finite number/)
     expect(() => table.range({ limit: -1 })).toThrow(/limit/)
   })
 
@@ -150,7 +151,7 @@ describe("a table without a replica", () => {
       [1, "b"],
       [2, "c"],
     ])
-    expect(refusalOf(() => new Table(["ada", "grace"] as any))).toMatch("pass array.entries()")
+    expect(refusalOf(() => new Table(["ada", "grace"] as never))).toMatch("pass array.entries()")
   })
 
   it("prints its entries", () => {
