@@ -16,6 +16,7 @@ import {
 } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import { type ActorDefinition, type ActorMethod, builtInMethod } from "./actor-class.ts"
+import { findLostTable } from "./actor-pages.ts"
 import { Refusal } from "./admission.ts"
 import { readArguments } from "./argument-bytes.ts"
 import { type CrdtAdapter, crdtAdapterOf } from "./crdt-adapter.ts"
@@ -284,6 +285,8 @@ function write(
     definition,
     version === 0 ? { ...(current ?? constructActor(definition)), ...fields } : fields,
   )
+  const lost = findLostTable(actor, definition.tableFields)
+  if (lost !== undefined) return invalid(lost.message)
   if (current === undefined) return { result: "created", write: { actor, isNew: true } }
   if (before instanceof Uint8Array && before.equals(encodeState(actor, form))) return { result: "unchanged" }
   if (action === "create") return { result: "kept" }

@@ -157,6 +157,7 @@ describe.each(STAGES)("the operator's calls to an actor with a table, at %s", (_
       expect(operate(stage, [action, opaque, 0])).toMatch(/no value class/)
       expect(operate(create(Plain), [action, EMPTY, 0])).toMatch(/class has no tables/)
     }
+    expect(operate(stage, ["overwrite", encodeState({ balance: 1 }), 2])).toMatch(/lines must stay a Table/)
     expect(operate(create(Plain), entries([1], "create"))).toMatch(/class has no tables/)
     expect(stage.value("all")).toEqual(LINES)
   })
