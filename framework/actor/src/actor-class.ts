@@ -16,13 +16,13 @@ export interface ActorDefinition {
   readonly actorClass: ActorClass
   readonly onError: "keep" | "rollback"
   readonly idempotencyKeys: "per-caller" | "shared"
-  /** How long an actor keeps every idempotency key. Undefined if the class leaves that to the default. */
+  /** The period for which an actor keeps every idempotency key. Undefined if the class sets none. */
   readonly idempotencyPeriodMs: number | undefined
   readonly messaging: boolean
   readonly values: ValueClasses
   /** Whether the constructor creates a `Table`. If not, no field may hold one. */
   readonly hasTables: boolean
-  /** The fields in which it does so. They always hold one. */
+  /** The fields that the constructor makes tables. Each must always hold a table. */
   readonly tableFields: ReadonlyArray<string>
   /** How long an actor lives after its last command. Undefined if it does not expire. */
   readonly expiresAfterMs: number | undefined

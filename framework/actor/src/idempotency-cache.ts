@@ -41,11 +41,11 @@ const ANSWER_BYTES_MAX = 64 * 1024
 /** The budgets of one actor's archive. The default covers an hour at 100 calls per second of 370 bytes each. */
 const ARCHIVE_BYTES_MAX = { byDefault: 128 * MIB, withPeriod: 1024 * MIB, inMemory: 4 * MIB } as const
 
-/** Says how long one actor keeps its idempotency keys, and where. */
+/** The period, the budget and the storage of one actor's idempotency keys. */
 export interface KeyRetention {
   readonly nowMs: number
   readonly periodMs: number
-  /** What happens when the budget is used up: the oldest key goes, or a new one is refused. */
+  /** The policy for a full budget: evict the oldest key, or refuse the new one. */
   readonly whenFull: "evict" | "refuse"
   /** False while a replica of Lockstep 0.2.0 may have to read the keys. An archive that exists is still used. */
   readonly mayBeginArchive: boolean

@@ -57,7 +57,7 @@ export interface CommandObserver {
     actor: { readonly type: string; readonly key: string },
     write: { readonly isNew: boolean; readonly edited?: ReadonlyArray<string> },
   ): void
-  /** Hears that an actor's budget has cost it idempotency keys. `keptMs` is the age of the oldest one that it has kept. */
+  /** Receives an actor that has evicted unexpired idempotency keys. `keptMs` is the age of its oldest remaining key. */
   evictedKeys?(actor: { readonly type: string; readonly key: string }, keptMs: number): void
   /**
    * Called before the batch at log position `seq` executes, even if the batch is not traced. `orderedMs` is

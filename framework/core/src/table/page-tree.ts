@@ -17,7 +17,7 @@ import {
 // key of each child, so it never keeps a deleted key. The first child of a level needs none, which spares a queue's
 // inner pages. Replicas vote on the layout. Change it only with `SEMANTICS_VERSION`.
 
-/** Points to one state of a tree. It is invalid once the tree has changed. */
+/** A pointer to one state of a tree. It is invalid once the tree has changed. */
 export interface PageTree {
   /** Distinguishes the trees of one actor. */
   readonly id: number

@@ -54,7 +54,7 @@ export class ExecutionObserver implements CommandObserver {
   readonly #log: ActorLogWriter
   readonly #isDev: boolean
   readonly #showsKeys: boolean
-  /** When an eviction of idempotency keys was last reported, by class. */
+  /** The time of the last report of evicted idempotency keys, by class. */
   readonly #evictionsReportedMs = new Map<string, number>()
   /** The imports that have not been reported yet, by class. */
   readonly #imports = new Map<string, { created: number; changed: number }>()
