@@ -169,11 +169,13 @@ class Bucket {
 
   /** Returns the offset at which the record for this id hash is, or would be inserted. */
   #offsetOf(name: Buffer): number {
+    const start = name.readUInt32BE(0) // spares most calls of `compare`, which is slow
     let [low, high] = [0, this.#length / RECORD]
     while (low < high) {
       const middle = (low + high) >>> 1
       const at = middle * RECORD
-      if (name.compare(this.#records, at, at + HASH) > 0) low = middle + 1
+      const order = start - this.#records.readUInt32BE(at) || name.compare(this.#records, at, at + HASH)
+      if (order > 0) low = middle + 1
       else high = middle
     }
     return low * RECORD
