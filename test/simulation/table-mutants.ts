@@ -80,6 +80,16 @@ export const TABLE_MUTANTS: ReadonlyArray<Mutant> = [
     seed: 0,
   },
   {
+    name: "new-tree-reuses-discarded-pages",
+    bug: "a primary's sweep deletes pages that a new tree has taken over",
+    file: "core/src/table/page-tree.ts",
+    find: "pages.discarded?.lastPageOf(tree) ?? 0",
+    replace: "0",
+    ...IN_WORLDS,
+    mode: "primary-backup",
+    seed: 1,
+  },
+  {
     name: "primary-reserves-no-stack",
     bug: "a primary reads a page from disk on a nearly full stack",
     file: "replication/src/storage/checkpointed-rows.ts",

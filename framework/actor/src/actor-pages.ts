@@ -1,5 +1,6 @@
 import {
   asBuffer,
+  type DiscardedSubtrees,
   dropTree,
   flushed,
   isFlushDue,
@@ -39,6 +40,7 @@ export class ActorPages implements TableBinding, PageWriter {
   /** The size of the pages that have been written, and an estimate of those that settling will write. */
   bytes = 0
   isClosed = false
+  discarded: DiscardedSubtrees | undefined
   readonly #rows: PageRows
   readonly #actor: { readonly type: string; readonly key: string }
   #callBytes = 0

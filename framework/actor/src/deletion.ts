@@ -28,10 +28,15 @@ export function rowOfDeletedActor(
 ): Uint8Array {
   const expiresMs = answers?.removeExpired(retention)
   if (answers === undefined || expiresMs === undefined) return DELETED_ROW
+  return tombstoneOf(Math.ceil(expiresMs / EXPIRY_STEP_MS) * EXPIRY_STEP_MS, answers.encoded)
+}
+
+/** A primary also lists discarded pages in a tombstone. */
+export function tombstoneOf(expiresMs: number, contents: Uint8Array): Uint8Array {
   const writer = new ByteWriter(256)
   writer.raw(TOMBSTONE_PREFIX)
-  writer.varint(Math.ceil(expiresMs / EXPIRY_STEP_MS) * EXPIRY_STEP_MS)
-  writer.raw(answers.encoded)
+  writer.varint(expiresMs)
+  writer.raw(contents)
   return writer.take()
 }
 
@@ -42,9 +47,13 @@ export function isTombstone(row: Uint8Array): boolean {
 
 /** Returns the idempotency keys in a tombstone. */
 export function answersInTombstone(row: Uint8Array): IdempotencyCache {
+  return new IdempotencyCache(new Uint8Array(contentsOfTombstone(row)))
+}
+
+export function contentsOfTombstone(row: Uint8Array): Uint8Array {
   const reader = new ByteReader(row.subarray(TOMBSTONE_PREFIX.length))
   reader.varint()
-  return new IdempotencyCache(new Uint8Array(reader.raw(reader.remaining)))
+  return reader.raw(reader.remaining)
 }
 
 /** The tombstones among a set of rows, with the times at which they expire. */

@@ -57,6 +57,8 @@ export interface ExecutionRequest {
   readonly readRow?: ((id: string) => Uint8Array | undefined) | undefined
   /** True if the replica keeps all pages in memory. */
   readonly lacksDisk?: boolean | undefined
+  /** True if the caller runs `sweepTombstones`, which then deletes the pages of large trees. */
+  readonly sweepsPages?: boolean | undefined
 }
 
 export interface ActorToExecute {

@@ -219,5 +219,5 @@ export {
   SKIPPED_DETAIL,
 } from "./quarantine.ts"
 export { VALUES_METHOD } from "./values.ts"
-export { pagesOfTombstone } from "./staged-pages.ts"
+export { sweepTombstones } from "./discarded-pages.ts"
 export { answersIn } from "./stored-answers.ts"

@@ -21,6 +21,7 @@ import type { ActorToExecute, ChangedPage, ExecutionRequest, ExecutorOptions } f
 import type { IdempotentCall } from "./idempotency.ts"
 import { IdempotencyCache, type KeyRetention, keyRetentionOf } from "./idempotency-cache.ts"
 import { ActorPages, findLostTable, findStrayTable, NO_TREES } from "./actor-pages.ts"
+import { DiscardedPages } from "./discarded-pages.ts"
 import { outlet } from "./logger.ts"
 import type { PageSource } from "./page-source.ts"
 import { StagedPages } from "./staged-pages.ts"
@@ -139,6 +140,7 @@ export class LoadedActor implements LargeFieldMarks {
     if (this.#open !== undefined) return this.#open.pages
     const staged = new StagedPages(this.#source)
     const pages = new ActorPages(staged, this.target.type, this.target.key, this.#trees)
+    if (this.#execution.sweepsPages === true) pages.discarded = new DiscardedPages(staged, this.target)
     this.#open = { staged, pages }
     return pages
   }

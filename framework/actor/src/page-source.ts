@@ -12,14 +12,23 @@ export class PageSource implements Pick<PageRows, "read"> {
   }
 
   read(key: string): Uint8Array {
+    const page = this.find(key)
+    if (page !== undefined) return page
+    const actor = parsePageKey(key)
+    return this.#fail(new Malformed(`a page of actor ${actor.type}(${JSON.stringify(actor.key)}) is missing`))
+  }
+
+  find(key: string): Uint8Array | undefined {
     try {
       const page = this.#find(key)
-      if (page !== undefined && !isDeletedRow(page)) return page
-      const actor = parsePageKey(key)
-      throw new Malformed(`a page of actor ${actor.type}(${JSON.stringify(actor.key)}) is missing`)
+      return page === undefined || isDeletedRow(page) ? undefined : page
     } catch (error) {
-      if (!isStackOverflow(error)) this.failure ??= { error }
-      throw error
+      return this.#fail(error)
     }
+  }
+
+  #fail(error: unknown): never {
+    if (!isStackOverflow(error)) this.failure ??= { error }
+    throw error
   }
 }

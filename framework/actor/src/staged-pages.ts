@@ -1,6 +1,6 @@
 import { PAGE_TYPE } from "@lockstep/core"
-import { ActorPages, type PageRows } from "./actor-pages.ts"
-import { answersInTombstone, DELETED_ROW } from "./deletion.ts"
+import type { PageRows } from "./actor-pages.ts"
+import { DELETED_ROW, isDeletedRow } from "./deletion.ts"
 import type { ChangedPage, ExecutionRequest } from "./execution.ts"
 import { PageSource } from "./page-source.ts"
 import { actorRowId } from "./row-id.ts"
@@ -12,6 +12,10 @@ export class StagedPages implements PageRows {
 
   constructor(source: PageSource) {
     this.#source = source
+  }
+
+  get size(): number {
+    return this.#written.size
   }
 
   get changes(): ReadonlyArray<ChangedPage> {
@@ -27,6 +31,11 @@ export class StagedPages implements PageRows {
     return this.#written.get(key) ?? this.#source.read(key)
   }
 
+  find(key: string): Uint8Array | undefined {
+    const page = this.#written.get(key) ?? this.#source.find(key)
+    return page === undefined || isDeletedRow(page) ? undefined : page
+  }
+
   write(key: string, bytes: Uint8Array | undefined): void {
     this.#written.set(key, bytes ?? DELETED_ROW)
   }
@@ -34,14 +43,4 @@ export class StagedPages implements PageRows {
 
 export function pageSourceOf(readRow: ExecutionRequest["readRow"]): PageSource {
   return new PageSource((key) => readRow?.(actorRowId(PAGE_TYPE, key)))
-}
-
-/** Returns the deletions of the pages that hold a tombstone's idempotency keys. Throws Malformed. */
-export function pagesOfTombstone(
-  { type, key, bytes }: Pick<ChangedPage, "type" | "key" | "bytes">,
-  readRow: ExecutionRequest["readRow"],
-): ReadonlyArray<ChangedPage> {
-  const staged = new StagedPages(pageSourceOf(readRow))
-  answersInTombstone(bytes).drop(new ActorPages(staged, type, key))
-  return staged.changes
 }

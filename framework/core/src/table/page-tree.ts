@@ -2,6 +2,7 @@ import type { ByteReader, ByteWriter } from "../bytes.ts"
 import { invariant } from "../invariant.ts"
 import type { KeyRange } from "./key.ts"
 import {
+  childrenOf,
   countOf,
   divide,
   encodePage,
@@ -36,6 +37,16 @@ export interface PageReader {
 export interface PageWriter extends PageReader {
   /** Undefined deletes the page. */
   write(tree: number, page: number, bytes: Buffer | undefined): void
+  /** Present if large subtrees are deleted later. */
+  readonly discarded?: DiscardedSubtrees | undefined
+}
+
+/** The subtrees of one actor that no tree leads to any more, and whose pages still exist. */
+export interface DiscardedSubtrees {
+  /** `root` is an inner page. */
+  add(tree: number, root: number, lastPage: number): void
+  /** Returns the number after which a new tree with this id must begin. */
+  lastPageOf(tree: number): number
 }
 
 /** Returns the number of the leaf to which a key belongs, and the key's value if it has one. */
@@ -110,8 +121,11 @@ export function trimTree(tree: PageTree, pages: PageWriter, low: string): PageTr
 
 /** Deletes all pages of a tree, and reads no leaf but the root. */
 export function dropTree(tree: PageTree, pages: PageWriter): void {
+  const level = levelOf(pages.read(tree.id, tree.root))
+  if (level > 1 && pages.discarded !== undefined)
+    return pages.discarded.add(tree.id, tree.root, tree.lastPage)
   const edit = new TreeEdit(tree, pages)
-  edit.drop(tree.root, levelOf(pages.read(tree.id, tree.root)))
+  edit.drop(tree.root, level)
   edit.finish([])
 }
 
@@ -153,7 +167,15 @@ class TreeEdit {
 
   constructor(tree: PageTree | number, pages: PageWriter) {
     const from =
-      typeof tree === "number" ? { id: tree, root: NEW_PAGE, pageCount: 0, lastPage: 0, revision: 0 } : tree
+      typeof tree === "number"
+        ? {
+            id: tree,
+            root: NEW_PAGE,
+            pageCount: 0,
+            lastPage: pages.discarded?.lastPageOf(tree) ?? 0,
+            revision: 0,
+          }
+        : tree
     this.root = from.root
     this.#pages = pages
     this.#id = from.id
@@ -183,7 +205,7 @@ class TreeEdit {
   trim(number: number, low: string): ReadonlyArray<PageEntry> {
     const page = this.#read(number)
     const [level, entries, at] = [levelOf(page), entriesOf(page), floorIn(page, low)]
-    if (level > 0) for (const [, child] of entries.slice(0, at)) this.drop(Number(child), level - 1)
+    if (level > 0) for (const [, child] of entries.slice(0, at)) this.#cut(Number(child), level - 1)
     const kept =
       level === 0
         ? entries.filter(([key]) => key >= low)
@@ -192,7 +214,7 @@ class TreeEdit {
   }
 
   drop(number: number, level: number): void {
-    if (level > 0) for (const [, child] of entriesOf(this.#read(number))) this.drop(Number(child), level - 1)
+    if (level > 0) for (const child of childrenOf(this.#read(number))) this.drop(child, level - 1)
     this.#delete(number)
   }
 
@@ -211,6 +233,18 @@ class TreeEdit {
     }
     const [id, pageCount, lastPage, revision] = [this.#id, this.#pageCount, this.#lastPage, this.#revision]
     return { id, root, pageCount, lastPage, revision }
+  }
+
+  #cut(number: number, level: number): void {
+    const { discarded } = this.#pages
+    if (level === 0 || discarded === undefined) return this.drop(number, level)
+    this.#pageCount -= this.#sizeOf(number, level)
+    discarded.add(this.#id, number, this.#lastPage)
+  }
+
+  #sizeOf(number: number, level: number): number {
+    if (level === 0) return 1
+    return childrenOf(this.#read(number)).reduce((sum, child) => sum + this.#sizeOf(child, level - 1), 1)
   }
 
   #store(

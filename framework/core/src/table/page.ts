@@ -59,6 +59,11 @@ export function entriesOf(page: Buffer): Array<PageEntry> {
   return entries
 }
 
+/** Returns the numbers of an inner page's children. */
+export function childrenOf(page: Buffer): Array<number> {
+  return entriesOf(page).map(([, child]) => Number(child))
+}
+
 /** Returns the index of the last entry whose key is at most `key`, or 0 if there is none. */
 export function floorIn(page: Buffer, key: string): number {
   let low = 0

@@ -1,4 +1,12 @@
-import { actorRowId, answersIn, parseActorRowId, rowContentsOf } from "@lockstep/actor"
+import {
+  actorRowId,
+  answersIn,
+  isDeletedRow,
+  isTombstone,
+  parseActorRowId,
+  rowContentsOf,
+  sweepTombstones,
+} from "@lockstep/actor"
 import {
   asBuffer,
   dropTree,
@@ -25,7 +33,8 @@ export interface PagedPartition {
  * Returns the faults of a checkpoint's pages. Exactly one table or archive of idempotency keys must lead to each page,
  * and no page may keep an entry that its table has replaced or deleted.
  */
-export function checkPages(rows: Rows, partition: PagedPartition): ReadonlyArray<string> {
+export function checkPages(stored: Rows, partition: PagedPartition): ReadonlyArray<string> {
+  const rows = withoutDiscardedPages(stored)
   const isWhole = unprunedActorsOf(rows, partition.index)
   const faults: Array<string> = []
   const [unreached, actors] = [new Set<string>(), new Map<ActorName, Uint8Array>()]
@@ -38,9 +47,9 @@ export function checkPages(rows: Rows, partition: PagedPartition): ReadonlyArray
     // Deleting a tree visits each of its pages once.
     const pages: PageWriter = {
       read(tree, page) {
-        const stored = rows.get(pageRowIdOf(actor, tree, page))
-        if (stored === undefined) throw new Error(`page ${tree}.${page} is missing`)
-        return asBuffer(stored)
+        const found = rows.get(pageRowIdOf(actor, tree, page))
+        if (found === undefined) throw new Error(`page ${tree}.${page} is missing`)
+        return asBuffer(found)
       },
       write(tree, page) {
         if (!unreached.delete(pageRowIdOf(actor, tree, page)))
@@ -66,6 +75,19 @@ export function checkPages(rows: Rows, partition: PagedPartition): ReadonlyArray
 
 export function pageRowIdOf(actor: ActorName, tree: number, page: number): string {
   return actorRowId(PAGE_TYPE, pageKeyOf(actor, tree, page))
+}
+
+/** Returns the rows as a primary's sweep will leave them. */
+function withoutDiscardedPages(rows: Rows): Rows {
+  const lists = [...rows].flatMap(([id, bytes]) => {
+    const row = isTombstone(bytes) ? parseActorRowId(id) : undefined
+    return row?.type === PAGE_TYPE ? { type: row.type, key: row.key, id, bytes } : []
+  })
+  if (lists.length === 0) return rows
+  const swept = new Map(rows)
+  for (const { id, bytes } of sweepTombstones(lists, (page) => rows.get(page)))
+    if (isDeletedRow(bytes)) swept.delete(id)
+  return withoutDiscardedPages(swept)
 }
 
 /** A parent deletes its children's rows bucket by bucket, which separates their actors from their pages. */

@@ -8,7 +8,7 @@ const CATCH_UP_MS_MAX = 5000
 
 /**
  * One `Compact` request at one replica. The replica commits every write that was acknowledged before the request,
- * drops the results of those writes, and takes a checkpoint.
+ * waits for the deletion of discarded pages, drops the results of those writes, and takes a checkpoint.
  */
 export class Compaction {
   readonly #state: ReplicaState
@@ -40,7 +40,7 @@ export class Compaction {
       return true
     }
     const [isFresh, waitedMs] = [freshAtMs > this.#requestedAtMs, nowMs - this.#requestedAtMs]
-    if (this.#covered === undefined && (isFresh || waitedMs >= CATCH_UP_MS_MAX)) {
+    if (this.#covered === undefined && (isFresh ? !store.hasDiscardedPages : waitedMs >= CATCH_UP_MS_MAX)) {
       this.#covered = store.committed
       if (!isFresh) this.#caveat = "has not caught up with a primary, and may have missed deletions"
     }

@@ -383,7 +383,8 @@ export class Primary {
       return store.row(id, "all")
     }
     this.splits.started(execution, kind)
-    emit({ _tag: "Execute", execution: { ...execution, readRow, lacksDisk: options.shelf === undefined } })
+    const lacksDisk = options.shelf === undefined
+    emit({ _tag: "Execute", execution: { ...execution, readRow, lacksDisk, sweepsPages: true } })
   }
 
   get #peers(): ReadonlyArray<ReplicaId> {

@@ -1,10 +1,11 @@
 import {
   type BucketKeys,
   DELETED_ROW,
+  isDeletedRow,
   type ExecutionRequest,
   isTombstone,
   KeyIndex,
-  pagesOfTombstone,
+  sweepTombstones,
 } from "@lockstep/actor"
 import {
   type BatchDeduplicationResult,
@@ -15,9 +16,15 @@ import {
   digest,
   type Entry,
   invariant,
+  PAGE_TYPE,
   SessionTable,
 } from "@lockstep/core"
-import { type Checkpoint, type CheckpointChanges, ENTRY_OVERHEAD_BYTES } from "../../protocol/checkpoint.ts"
+import {
+  type Checkpoint,
+  type CheckpointChanges,
+  COMMANDS_PER_PAGE,
+  ENTRY_OVERHEAD_BYTES,
+} from "../../protocol/checkpoint.ts"
 import { type CheckpointedPositions, CheckpointedRows } from "../../storage/checkpointed-rows.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
 import type { StoredActors } from "../../protocol/inspection.ts"
@@ -25,7 +32,7 @@ import type { LogCursorPosition } from "../../protocol/log.ts"
 import { SPLIT_ROW_ID } from "../../split/state.ts"
 import type { ChangedRow } from "../../storage/changed-row.ts"
 import { unlessDeleted } from "../../storage/dirty-rows.ts"
-import { actorRowId, parseActorRow, sessionRowId } from "../../storage/row.ts"
+import { actorRowId, isPageRowId, parseActorRow, sessionRowId } from "../../storage/row.ts"
 import { RecordHistory, type EncodedRecord } from "./record-history.ts"
 import { decodeRecord, hasDeltas, isInternalRecord, type JournalRecord } from "./record.ts"
 import { applyDelta, createDelta } from "./row-delta.ts"
@@ -266,7 +273,15 @@ export class ReplicaStore {
       const { record, bytes } = written
       const rows = wholeRowsOf(record, (id) => this.row(id, "committed"))
       this.#committed++
-      this.#rows.committed(record.count, bytes.length + (hasDeltas(bytes) ? this.#deltaCostOf(rows) : 0))
+      // Written pages count by their bytes.
+      const deletedPages = rows.reduce(
+        (sum, row) => sum + Number(row.type === PAGE_TYPE && isDeletedRow(row.bytes)),
+        0,
+      )
+      this.#rows.committed(
+        record.count + deletedPages * COMMANDS_PER_PAGE,
+        bytes.length + (hasDeltas(bytes) ? this.#deltaCostOf(rows) : 0),
+      )
       const answer = answerOf(record)
       if (record.count > 0) {
         const admission = this.#sessions.admit(batchOf(record), record.position)
@@ -318,16 +333,21 @@ export class ReplicaStore {
    */
   expiredTombstones(wallMs: number, isLocked: (id: string) => boolean): ReadonlyArray<ChangedRow> {
     if (this.storedSplit.tracker.isDivided) return []
-    return this.#rows.expiredTombstones(wallMs, TOMBSTONES_PER_RECORD_MAX).flatMap((id) => {
+    const expired = this.#rows.expiredTombstones(wallMs, TOMBSTONES_PER_RECORD_MAX).flatMap((id) => {
       const [row, latest] = [parseActorRow(id, DELETED_ROW), this.row(id, "all")]
       const committed = this.row(id, "committed")
       const isCurrent =
         latest !== undefined && committed !== undefined && Buffer.compare(latest, committed) === 0
-      if (row === undefined || !isCurrent || isLocked(id)) return []
-      const { type, key } = row
-      const pages = pagesOfTombstone({ type, key, bytes: latest }, (page) => this.row(page, "all"))
-      return pages.concat({ type, key, id, bytes: DELETED_ROW })
+      return row !== undefined && isCurrent && !isLocked(id)
+        ? { type: row.type, key: row.key, id, bytes: latest }
+        : []
     })
+    return expired.length === 0 ? expired : sweepTombstones(expired, (id) => this.row(id, "all"))
+  }
+
+  /** Whether the committed state still has pages of a discarded tree. */
+  get hasDiscardedPages(): boolean {
+    return Iterator.from(this.#rows.tombstones()).some(isPageRowId)
   }
 
   /** Drops the stored results of the records up to `position`. A retry of such a batch is refused as expired. */

@@ -19,6 +19,7 @@ import {
   CHECKPOINT_ROWS_PER_STEP,
   type Checkpoint,
   COMMANDS_BETWEEN_CHECKPOINTS_MAX,
+  COMMANDS_PER_PAGE,
   type CheckpointChanges,
   type CheckpointOutput,
   ENTRY_OVERHEAD_BYTES,
@@ -61,8 +62,6 @@ const ATTESTATIONS_FREE = 1024
  * finish the one in progress, so that one has to be small.
  */
 const COMMANDS_PER_PRUNED_ROW = 10
-/** A checkpoint therefore stores about 32 MB of pages at most. */
-const COMMANDS_PER_PAGE = 30
 
 /** A checkpoint that this replica computed or restored. */
 interface OwnCheckpoint {
