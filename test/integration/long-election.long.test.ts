@@ -29,8 +29,11 @@ describe("a log that has no leader for longer than the default deadline", () => 
         client.actor<{ add(amount: number): number }>(Counter, key).add(1)
       await Promise.all([add(opened, "warm"), add(strict, "warm")])
       // The callers' server is the last one. The primary's successor must wait for the log.
-      if (mode === "primaryBackup")
+      if (mode === "primaryBackup") {
         await group.supervisor.stop(`replica-r${await group.primary()}`, "SIGKILL")
+        // Until its server has announced that, a command would seem delivered, and have an unknown outcome.
+        await sleep(200)
+      }
       using frozen = await afflict("frozen", group.serverPids.slice(0, 2))
       const late = async (): Promise<unknown> => {
         await using client = await connect(group.caller)
