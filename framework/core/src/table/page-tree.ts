@@ -119,7 +119,7 @@ export function trimTree(tree: PageTree, pages: PageWriter, low: string): PageTr
   return edit.finish(edit.trim(tree.root, low))
 }
 
-/** Deletes all pages of a tree, and reads no leaf but the root. */
+/** Deletes all pages of a tree, or leaves a large one to `pages.discarded`. Reads no leaf but the root. */
 export function dropTree(tree: PageTree, pages: PageWriter): void {
   const level = levelOf(pages.read(tree.id, tree.root))
   if (level > 1 && pages.discarded !== undefined)

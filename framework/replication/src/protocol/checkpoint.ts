@@ -6,7 +6,7 @@ import { type Digest, type ReplicaId, type StateTree } from "@lockstep/core"
  * stay in memory until the next checkpoint. All replicas must use the same value.
  */
 export const COMMANDS_BETWEEN_CHECKPOINTS_MAX = 250_000
-/** The weight of a changed page among those commands. A checkpoint therefore stores about 32 MB of pages at most. */
+/** The weight of a changed page among those commands. A state machine thus checkpoints about 32 MB of pages at most. */
 export const COMMANDS_PER_PAGE = 30
 /**
  * Approximate number of bytes that an entry occupies in the log in addition to its payload and its writer's
