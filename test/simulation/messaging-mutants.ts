@@ -282,8 +282,9 @@ export const MESSAGING_MUTANTS: ReadonlyArray<Mutant> = [
     name: "own-span-in-message",
     bug: "a message carries the span id of the replica that sent it",
     file: `${STATE_MACHINE}batch-executor.ts`,
-    find: "if (target.definition.messaging) this.#record(batch, command, target, actions)",
-    replace: "if (actions) this.#outbox?.record({ type, key, trace: observation.span, hops: 0 }, actions)",
+    find: "this.#record(batch, command, target, actions)\n    return observation",
+    replace:
+      "actions && this.#outbox?.record({ ...identity, trace: observation.span, hops: 0 }, actions)\n    return observation",
     seed: 0,
     seedsMax: 600,
     mode,

@@ -24,6 +24,8 @@ export interface ActorDefinition {
   readonly hasTables: boolean
   /** The fields that the constructor makes tables. Each must always hold a table. */
   readonly tableFields: ReadonlyArray<string>
+  /** Whether a method has the option `transaction`. */
+  readonly hasTransactions: boolean
   /** How long an actor lives after its last command. Undefined if it does not expire. */
   readonly expiresAfterMs: number | undefined
   /**
@@ -75,6 +77,8 @@ export interface ActorMethod {
    */
   readonly hints: ReadonlyArray<string | undefined>
   readonly implementation: (this: object, ...args: Array<unknown>) => unknown
+  /** Set if the method may call other actors. */
+  readonly transaction?: TransactionScope | undefined
   /** Set for `@Workflow()`. The method is then a command that starts a run, and returns the run's id. */
   readonly workflow?: WorkflowMethod | undefined
   /**
@@ -88,7 +92,10 @@ export interface ActorMethod {
   readonly earlier?: ActorMethod
 }
 
-export type InheritableOption = "allow" | "args" | "returns"
+export type InheritableOption = "allow" | "args" | "returns" | "transaction"
+
+/** The actors that a transaction may call: all of its group, or those whose keys start with its own `{tag}`. */
+export type TransactionScope = "group" | "tag"
 
 /** The parts of a method that `@Workflow()` adds. */
 export interface WorkflowMethod {

@@ -61,6 +61,14 @@ export interface ActorContext<Event = unknown> {
     key: string,
     options?: SendOptions,
   ): MessageSender<Instance>
+  /**
+   * Returns the commands and queries of another actor, for a method with the option `transaction`. Calling one runs it
+   * at once, and returns its result. Its changes are kept or undone together with this method's.
+   *
+   * A callee's ActorError undoes that call, and may be caught. Any other failure ends the whole transaction, even if it
+   * is caught. Throws TypeError in a method without the option.
+   */
+  call<Instance extends object>(actorClass: ActorClass<Instance>, key: string): Callee<Instance>
   /** Cancels this actor's timer with this name. Does nothing if there is none. Needs `messaging: true`. */
   cancel(name: string): void
   /**
@@ -90,7 +98,22 @@ export type MessageSender<Instance> = {
     : never
 }
 
-type AnyMethod = (...args: Array<never>) => unknown
+/** The result of `context.call()`: the commands and queries of an actor, without their context parameters. */
+export type Callee<Instance> = {
+  readonly [Name in keyof Instance as Instance[Name] extends AnyMethod ? Name : never]: CalleeMethod<
+    Instance[Name]
+  >
+}
+
+/** A method without a context keeps its type, including its overloads and type parameters. */
+type CalleeMethod<Method> = Method extends (...args: infer Args) => infer Result
+  ? Args["length"] extends ParametersWithoutContext<Args>["length"]
+    ? Method
+    : (...args: ParametersWithoutContext<Args>) => Result
+  : never
+
+/** The result is `void`, so that the test does not need a result that is still being inferred. */
+type AnyMethod = (...args: Array<never>) => void
 
 /** The parameters that a client passes: the method's parameters without a trailing context. */
 export type ParametersWithoutContext<Parameters extends ReadonlyArray<unknown>> =

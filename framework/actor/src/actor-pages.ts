@@ -43,10 +43,18 @@ export class ActorPages implements TableBinding, PageWriter {
   discarded: DiscardedSubtrees | undefined
   readonly #rows: PageRows
   readonly #actor: { readonly type: string; readonly key: string }
-  #callBytes = 0
-  #callLeaves: Set<string> | undefined
+  readonly #shared: WriteBudget | undefined
+  #budget: WriteBudget | undefined
 
-  constructor(rows: PageRows, type: string, key: string, trees: ReadonlyArray<PageTree> = NO_TREES) {
+  /** The calls of a transaction have one `shared` budget. */
+  constructor(
+    rows: PageRows,
+    type: string,
+    key: string,
+    trees: ReadonlyArray<PageTree> = NO_TREES,
+    shared?: WriteBudget,
+  ) {
+    this.#shared = shared
     this.#rows = rows
     this.#actor = { type, key }
     this.trees = trees
@@ -55,8 +63,7 @@ export class ActorPages implements TableBinding, PageWriter {
   /** Lets the tables of an instance read these pages, for a call that begins. */
   bind(actor: object): void {
     for (const [, table] of tablesIn(actor)) table.binding = this
-    this.#callBytes = 0
-    this.#callLeaves = undefined
+    this.#budget = this.#shared
   }
 
   /** Stops the tables and iterators that user code has kept, because later calls change the pages under them. */
@@ -76,10 +83,11 @@ export class ActorPages implements TableBinding, PageWriter {
 
   charge(bytes: number, tree: number | undefined, leaf: number | undefined): string | undefined {
     const remedy = "divide the work among several commands"
-    if (this.#callBytes + bytes > CALL_BYTES_MAX)
+    const budget = (this.#budget ??= new WriteBudget())
+    if (budget.bytes + bytes > CALL_BYTES_MAX)
       return `one call can write ${CALL_BYTES_MAX} bytes to its tables: ${remedy}`
     if (leaf !== undefined) {
-      const [leaves, name] = [(this.#callLeaves ??= new Set()), `${tree}.${leaf}`]
+      const [leaves, name] = [(budget.leaves ??= new Set()), pageKeyOf(this.#actor, tree ?? 0, leaf)]
       if (!leaves.has(name)) {
         if (leaves.size >= CALL_PAGES_MAX)
           return `one call can change ${CALL_PAGES_MAX} pages of its tables: ${remedy}`
@@ -87,7 +95,7 @@ export class ActorPages implements TableBinding, PageWriter {
         this.bytes += PAGE_BYTES
       }
     }
-    this.#callBytes += bytes
+    budget.bytes += bytes
     this.bytes += bytes
     return undefined
   }
@@ -109,6 +117,12 @@ export class ActorPages implements TableBinding, PageWriter {
     this.trees = tables.flatMap(({ contents }) => contents.tree ?? [])
     return true
   }
+}
+
+/** The writes to tables that count towards the limits of one call. */
+export class WriteBudget {
+  bytes = 0
+  leaves: Set<string> | undefined = undefined
 }
 
 export const NO_TREES: ReadonlyArray<PageTree> = []

@@ -40,7 +40,7 @@ export function encodeArguments(
 export function encodeArgumentsAtReplica(
   member: ActorMethod,
   args: ReadonlyArray<unknown>,
-  use: "message" | "step",
+  use: "message" | "step" | "call",
 ): ByteSlice {
   try {
     const encoded = encodeArguments(member, args)
@@ -65,6 +65,21 @@ export function decodeResult(member: ActorMethod, value: CanonicalValue): unknow
   }
   const result = applySchema(member, "returns", member.returns, value)
   return result instanceof Promise ? result.then(check) : check(result)
+}
+
+/** Like {@link decodeResult}, inside user code that cannot wait. */
+export function decodeResultAtReplica(member: ActorMethod, value: CanonicalValue): unknown {
+  try {
+    const result = decodeResult(member, value)
+    if (!(result instanceof Promise)) return result
+    ignoreRejection(result)
+    throw new TypeError(
+      `a transaction cannot call ${member.target}, whose \`returns\` schema is asynchronous`,
+    )
+  } catch (cause) {
+    requireFreeStack()
+    throw cause
+  }
 }
 
 type Validated = StandardSchemaV1.Result<unknown>

@@ -16,6 +16,7 @@ export const COMMAND_CONTEXT_MEMBERS: ReadonlyArray<string> = Object.keys({
   log: true,
   missed: true,
   send: true,
+  call: true,
   cancel: true,
   emit: true,
   delete: true,

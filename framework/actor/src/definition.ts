@@ -93,6 +93,7 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     values,
     hasTables,
     tableFields,
+    hasTransactions: [...members.values()].some(({ transaction }) => transaction !== undefined),
     idempotencyPeriodMs: readIdempotencyPeriod(options, fail),
     onError: options.onError ?? "keep",
     idempotencyKeys: options.idempotencyKeys ?? "per-caller",
@@ -389,8 +390,9 @@ function readMember(actorClass: ActorClass, at: object, name: string, how: Decor
       'a command or query cannot be named "then", because `await` would mistake the actor\'s client for a Promise',
       "Rename the method",
     )
-  const { args, returns, allow } = recorded.options
+  const { args, returns, allow, transaction } = recorded.options
   checkMethodOptions(recorded, form, fail)
+  if (transaction !== undefined) checkTransaction(recorded, mode, fail)
   const signature = readParameters(at, name, implementation.length, args?.length, fail)
   const last = args?.length ?? signature.parameters - 1
   const isPrimitive = last < 0 || signature.hints[last] !== undefined
@@ -404,6 +406,7 @@ function readMember(actorClass: ActorClass, at: object, name: string, how: Decor
     form,
     implementation,
     allow: allow === "anyone" ? undefined : allow && new Set(allow),
+    transaction,
     lastParameter: isPrimitive
       ? "argument"
       : classifyContextParameter(implementation, last, { prototype: actorClass.prototype, messaging }),
@@ -445,6 +448,22 @@ function checkMethodOptions(
         "Declare the argument as plain data, and construct the instance inside the method. For an Effect Option, use Schema.UndefinedOr(…). For your own class, list it in `values` of @Replicated, or use Schema.Class or a Zod object with a transform",
       )
   }
+}
+
+function checkTransaction(
+  { kind, options: { transaction } }: MethodMetadata,
+  mode: Mode,
+  fail: (problem: string, remedy: string) => never,
+): void {
+  if (transaction !== "group" && transaction !== "tag")
+    fail(`${JSON.stringify(transaction)} is not a valid value for transaction`, 'Use "group" or "tag"')
+  if (mode.traits.executes !== "all")
+    fail(
+      `a ${mode.kind} class cannot have transactions, because they need the order of a log`,
+      "Use stateMachine for the classes that change together, or keep their data in one actor",
+    )
+  if (kind === "workflow")
+    fail("a workflow cannot be a transaction", "Give the option to a command, and call that as a step")
 }
 
 function readParameters(

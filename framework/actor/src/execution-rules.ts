@@ -51,11 +51,12 @@ export interface ExecutionRules extends SiteRules {
 /** Returns the rules of a call at an entry of version `semantics`. Messages have never run under version 2. */
 export function executionRulesOf(
   semantics: number,
-  { mayBeLegacy, values, hasTables, idempotencyPeriodMs }: ActorDefinition,
+  { mayBeLegacy, values, hasTables, hasTransactions, idempotencyPeriodMs }: ActorDefinition,
   message: ReceivedMessage | undefined,
 ): ExecutionRules {
   // Earlier versions have none of these.
-  if (values.isDeclared || hasTables || idempotencyPeriodMs !== undefined) return CURRENT_RULES
+  if (values.isDeclared || hasTables || hasTransactions || idempotencyPeriodMs !== undefined)
+    return CURRENT_RULES
   if (semantics <= LEGACY_SEMANTICS_VERSION && mayBeLegacy && message === undefined) return RULES_2
   if (semantics <= 3) return RULES_3
   return semantics === 4 ? RULES_4 : CURRENT_RULES

@@ -132,6 +132,21 @@ export const determinismGuard = {
     }
   },
 
+  /** Interrupts the running command for `run`, which is not guarded, and may enter other commands. */
+  nested<Result>(run: () => Result): Result {
+    const [outer, outerAmbient, outerViolation, outerRules] = [running, ambient, violation, readRules]
+    running = undefined
+    try {
+      return run()
+    } finally {
+      running = outer
+      ambient = outerAmbient
+      violation = outerViolation
+      readRules = outerRules
+      if (outer !== undefined) restoreFakeClock ??= suspendFakeClock()
+    }
+  },
+
   /** Stops guarding a command that will never return, whichever copy of the framework runs it. */
   abandon(): void {
     for (const exchange of copies) exchange(undefined)

@@ -63,12 +63,25 @@ export class ActorMethodInvoker {
   readonly #admission: Admission
   readonly #context: CommandContext
   readonly #site: MethodSite
+  readonly #outer: ActorMethodInvoker | undefined
+  #inner: ActorMethodInvoker | undefined
   #uncaught: Array<UncaughtError> = []
 
-  constructor(admission: Admission, callers: CallerIdentityMode | undefined) {
+  constructor(admission: Admission, callers: CallerIdentityMode | undefined, outer?: ActorMethodInvoker) {
     this.#admission = admission
+    this.#outer = outer
     this.#context = new CommandContext(callers)
     this.#site = new MethodSite(this.#context)
+  }
+
+  /** The invoker of the calls that this one's methods make in a transaction. Their caller is an actor. */
+  get inner(): ActorMethodInvoker {
+    return (this.#inner ??= new ActorMethodInvoker(this.#admission, undefined, this))
+  }
+
+  /** Call this after a failed transaction, because a stack overflow may have left an inner invoker halfway. */
+  discardInner(): void {
+    this.#inner = undefined
   }
 
   /** Runs the method with validated arguments. */
@@ -150,12 +163,14 @@ export class ActorMethodInvoker {
   }
 
   #reportError(method: CalledMethod, key: string, position: CommandPosition, error: unknown): void {
+    if (position.transaction?.totals.hasFailed === true) return // the first failure has been reported
     this.report({ target: method.member.target, seq: position.seq, error })
     outlet.report(() => position.observer?.threw?.(commandIdentityOf(method, key, position), error))
   }
 
   report(uncaught: UncaughtError): void {
-    if (this.#uncaught.length < 100) this.#uncaught.push(uncaught)
+    if (this.#outer !== undefined) this.#outer.report(uncaught)
+    else if (this.#uncaught.length < 100) this.#uncaught.push(uncaught)
   }
 
   takeUncaught(): ReadonlyArray<UncaughtError> {

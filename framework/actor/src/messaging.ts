@@ -44,6 +44,13 @@ export type Action =
   /** Applies after all other actions of the command. */
   | { readonly _tag: "Delete" }
   | StartAction
+  /** The actions of a command that a transaction has called. They are that actor's own. */
+  | {
+      readonly _tag: "Called"
+      readonly type: string
+      readonly key: string
+      readonly actions: ReadonlyArray<Action>
+    }
 
 /** Starts a run of one of the actor's workflows. */
 export interface StartAction {

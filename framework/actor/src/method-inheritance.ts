@@ -20,11 +20,11 @@ export function inheritanceOf(prototype: object, name: string, own: MethodMetada
     if (recorded !== undefined) bases.push({ ...recorded, at })
   }
   const [options, warnings]: [object, Array<string>] = [{}, []]
-  for (const option of ["allow", "args", "returns"] as const) {
+  for (const option of ["allow", "args", "returns", "transaction"] as const) {
     const base = bases.find((one) => one.options[option] !== undefined)
     if (base === undefined || own.options[option] !== undefined || base.options[option] === "anyone") continue
     const schemas: ReadonlyArray<StandardSchemaV1> =
-      option === "allow" ? [] : [base.options[option] ?? []].flat()
+      option === "allow" || option === "transaction" ? [] : [base.options[option] ?? []].flat()
     const obstacle =
       option === "args" && !takesSameArguments([prototype, base.at], name, schemas.length)
         ? "its parameters differ"

@@ -10,6 +10,7 @@ export interface MethodMetadata {
     readonly args?: ReadonlyArray<StandardSchemaV1> | undefined
     readonly returns?: StandardSchemaV1 | undefined
     readonly allow?: ReadonlyArray<string> | "anyone" | undefined
+    readonly transaction?: "group" | "tag" | undefined
   }
 }
 

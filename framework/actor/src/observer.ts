@@ -44,6 +44,11 @@ export interface TracedCommand extends CommandIdentity {
 /** Hooks for tracing commands while they run. An observer never affects outcomes. */
 export interface CommandObserver {
   begin(command: TracedCommand): CommandTraceHandle
+  /**
+   * Begins a call that a transaction makes. `index` is the transaction's place in its batch, unless it handles a message.
+   * Returns undefined if the transaction is not traced.
+   */
+  beginCall?(call: CommandIdentity, index: number | undefined): CommandTraceHandle | undefined
   /** True while the observer counts calls, and wants to see some that are not traced. */
   readonly isWatching?: boolean
   /** Counts a call while `isWatching`. Returns true if the observer wants to see it. */

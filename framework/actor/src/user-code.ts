@@ -72,10 +72,26 @@ function failureOf(violation: Nondeterminism, result: unknown): UserCodeFailure 
   return new UserCodeFailure(UserCodeFailure.is(result) ? result.error : violation, violation)
 }
 
+/**
+ * Runs the framework's part of a call that user code makes, which may enter other user code. The caller's site and
+ * guard come back even after a stack overflow. All the work counts against the caller's limits.
+ */
+export function beneathUserCode<Result>(work: () => Result): Result {
+  const [{ site }, { isCharged }] = [shared, ownWork]
+  ownWork.isCharged = true
+  try {
+    return determinismGuard.nested(work)
+  } finally {
+    shared.site = site
+    ownWork.isCharged = isCharged
+  }
+}
+
 /** Leaves the user code that V8 has terminated, which runs no `finally` block. */
 export function abandonUserCode(): void {
   shared.site = undefined
   ownWork.isRunning = false
+  ownWork.isCharged = false
   determinismGuard.abandon()
 }
 

@@ -1,8 +1,10 @@
 import {
+  type Action,
   type ActorClass,
   type ActorRow,
   ActorTable,
   type ChangeTracker,
+  type CommandPosition,
   defineActor,
   defineActors,
   type Determinism,
@@ -32,12 +34,16 @@ export class Stage {
   readonly actors: ActorTable
   client = "client"
   semantics: number | undefined
+  /** Added to each call's position. */
+  position: Partial<CommandPosition> = {}
+  /** The actions that the last call has kept. */
+  actions: ReadonlyArray<Action> | undefined
   #seq = 0
   #passedMs = 0
   #changes: ChangeTracker | undefined
 
   constructor(
-    how: Determinism | { readonly determinism: Determinism; readonly callers: "unrestricted" },
+    how: Determinism | Omit<ConstructorParameters<typeof ActorTable>[0], "definitions">,
     ...actorClasses: ReadonlyArray<ActorClass>
   ) {
     const options = typeof how === "string" ? { determinism: how } : how
@@ -85,8 +91,9 @@ export class Stage {
       caller: this.client,
       session: 1,
       number: seq,
+      ...this.position,
     }
-    this.actors.execute(writer, target, { key, ...sliceOf(args) }, position)
+    this.actions = this.actors.execute(writer, target, { key, ...sliceOf(args) }, position)
     const [outcome] = decodeOutcomes(writer.take(), 1)
     if (outcome === undefined) throw new Error("no outcome was written")
     return outcome

@@ -255,7 +255,7 @@ export function downgradeOutcomeForOldClient(
     writer.view()[kindAt] = Kind.Threw
   if (client !== undefined && clientReads(client, "DetailedOutcomes")) return
   if (writer.at(start) === Kind.Undone) writer.raw(cut(writer, start).subarray(1))
-  else if (writer.at(start) === Kind.Refused && REFUSALS[writer.at(start + 1)] === "Forbidden")
+  if (writer.at(start) === Kind.Refused && REFUSALS[writer.at(start + 1)] === "Forbidden")
     writer.view()[start + 1] = REFUSALS.indexOf("InvalidArgument")
 }
 

@@ -195,6 +195,7 @@ const TYPES = {
     "Steps",
     "WorkflowContext",
     "WorkflowOptions",
+    "Callee",
     "ChangeMembershipOptions",
     "ChangeRunsOptions",
     "RunChange",

@@ -176,6 +176,12 @@ class RecordingContext<Event> extends CommandContext implements TestContext<Even
     return super.send(actorClass, key, options)
   }
 
+  override call(): never {
+    throw new TypeError(
+      "context.call() needs the other actors. Test a transaction with createInMemoryClient().",
+    )
+  }
+
   override inject<Value>(token: InjectionToken<Value>): Value {
     if (this.#options.dependencies?.some((provider) => provider.token === token) === true)
       return this.#injector.get(token)

@@ -94,7 +94,7 @@ async function planWhenReady(
   { dryRun, ...accepted }: SplitRisks & { readonly dryRun: boolean },
 ): Promise<SplitPlan> {
   const { connection, manifest, names, timeoutMs } = deployment
-  const wanted = { ...accepted, names, partitions: manifest.partitions }
+  const wanted = { ...accepted, names, partitions: manifest.partitions, tags: manifest.tags }
   const plan = (): Promise<SplitPlan> => planSplit(connection, GroupName(manifest.group), wanted)
   const findUnready = (): Promise<ReadonlyArray<string>> =>
     plan().then(

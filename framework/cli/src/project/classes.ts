@@ -1,4 +1,4 @@
-import { type ActorClass, defineActor } from "@lockstep/actor"
+import { type ActorClass, defineActor, findUnfitTransaction } from "@lockstep/actor"
 import { ReplicaId } from "@lockstep/core"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import { placementObstacleOf, placementRulesOf, type ReplicationMode } from "@lockstep/replication"
@@ -51,7 +51,8 @@ export function describeClasses(actors: ReadonlyArray<ActorClass>): LoadedClasse
 
 /**
  * Checks that the deployment can tolerate as many faults as each actor class declares. Returns one message
- * per shortfall: too few replicas, too few log copies, or too many of either in one zone.
+ * per shortfall: too few replicas, too few log copies, or too many of either in one zone. A transaction whose scope
+ * does not fit the partitions is a shortfall too.
  */
 export function findFaultToleranceGaps(manifest: Manifest, { actors }: LoadedClasses): ReadonlyArray<string> {
   const { voters } = manifest
@@ -60,8 +61,17 @@ export function findFaultToleranceGaps(manifest: Manifest, { actors }: LoadedCla
       voters !== undefined && isPlaceable(actorClass)
         ? findPoolGap(manifest, actorClass, voters)
         : findReplicaGap(manifest, actorClass)
-    return [ofReplicas, findLogGap(manifest, actorClass)].filter((gap) => gap !== undefined)
+    const gaps = [ofReplicas, findLogGap(manifest, actorClass), findScopeGap(manifest, actorClass)]
+    return gaps.filter((gap) => gap !== undefined)
   })
+}
+
+function findScopeGap(manifest: Manifest, actorClass: ActorClass): string | undefined {
+  const unfit = findUnfitTransaction([defineActor(actorClass)], manifest)
+  return (
+    unfit &&
+    `${manifest.placeOf("partitions")}: group ${manifest.group} has ${manifest.partitions} partitions and hosts ${unfit.actorClass}.${unfit.member}, but ${unfit.problem}: ${unfit.remedy}`
+  )
 }
 
 /** Whether `voters` applies to the class's mode. */

@@ -270,6 +270,8 @@ function formatAction(action: Action): string {
       return `starts a run of ${action.member}`
     case "Delete":
       return "deletes the actor"
+    case "Called":
+      return `calls ${action.type} ${JSON.stringify(action.key)} (${formatActions(action.actions)})`
   }
 }
 

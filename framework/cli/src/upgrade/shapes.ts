@@ -1,5 +1,12 @@
 import { resolve } from "node:path"
-import { type ActorClass, type ActorDefinition, defineActor, OUTBOX_CLASS, WrongBuild } from "@lockstep/actor"
+import {
+  type ActorClass,
+  type ActorDefinition,
+  defineActor,
+  findUnfitTransaction,
+  OUTBOX_CLASS,
+  WrongBuild,
+} from "@lockstep/actor"
 import { Failure } from "@lockstep/operator/text"
 import {
   isClassShapeArray,
@@ -31,6 +38,13 @@ export async function checkClassChanges(
     before: survey,
     label,
   } = group
+  const partitions = survey.rosters.length // the manifest may be out of date
+  const unfit = findUnfitTransaction(classes.actors.map(defineActor), { partitions, tags: survey.tags })
+  if (unfit !== undefined)
+    throw refusal(
+      `${label}this build has ${unfit.actorClass}.${unfit.member}, but ${unfit.problem}, and this one has ${partitions}`,
+      unfit.remedy,
+    )
   const running = survey.replicas.map(({ shapes }) => shapes).filter(isClassShapeArray)
   if (running.length === 0 && old !== undefined) {
     const { actors } = await loadClasses({ ...manifest, actors: resolve(old), placeOf: () => "--old" })

@@ -1,4 +1,4 @@
-import { GroupName, Partition, PARTITIONS_MAX } from "@lockstep/core"
+import { GroupName, Partition, type Partitioning, PARTITIONS_MAX } from "@lockstep/core"
 import {
   checkSigningKey,
   type Connection,
@@ -98,8 +98,8 @@ const PAUSE_COSTS = {
 const REPORT_TIMEOUT_MS = 5000
 
 /**
- * Checks that a group can get this many partitions. `names` are the manifest's replicas. Changes nothing. Rejects with
- * SplitRefused.
+ * Checks that a group can get this many partitions. `names` are the manifest's replicas, and `tags` is true if the
+ * caller will turn them on first. Changes nothing. Rejects with SplitRefused.
  */
 export async function planSplit(
   connection: Connection,
@@ -107,8 +107,9 @@ export async function planSplit(
   {
     partitions: to,
     names,
+    tags,
     ...accepted
-  }: SplitRisks & { readonly partitions: number; readonly names?: ReadonlyArray<string> },
+  }: SplitRisks & Partitioning & { readonly names?: ReadonlyArray<string> },
 ): Promise<SplitPlan> {
   const group = await describeGroup(connection, name)
   checkSigningKey(connection.key, group, "operator")
@@ -134,7 +135,7 @@ export async function planSplit(
     throw new SplitRefused(name, found)
   }
   for (const [one, ownReports] of [[group, reports] as const, ...others]) {
-    const [found] = obstaclesOf(one, ownReports, { splitting: name, names })
+    const [found] = obstaclesOf({ ...one, tags: one.tags || tags }, ownReports, { splitting: name, names })
     if (found !== undefined) refuse(found)
   }
   const oldCallers = agreedNamesIn(reports, (report) => report.oldCallers ?? [])
@@ -190,7 +191,7 @@ function checkCount({ group }: GroupDescriptor, from: number, to: number): void 
 
 /** Yields the reasons that a group cannot take part in a split of the group `splitting`. */
 function* obstaclesOf(
-  { group, rosters }: GroupDescriptor,
+  { group, rosters, tags }: Pick<GroupDescriptor, "group" | "rosters"> & Pick<Partitioning, "tags">,
   reports: Reports,
   { splitting, names }: { readonly splitting: GroupName; readonly names: ReadonlyArray<string> | undefined },
 ): Generator<Obstacle> {
@@ -201,13 +202,11 @@ function* obstaclesOf(
   // An upgrade that shows in the rosters comes first, because it explains why a voter is silent.
   yield* blockersIn([])
   const of = group === splitting ? "" : ` of the linked group ${group}`
-  for (const report of group === splitting ? reports.values() : [])
-    if (report.splitObstacle !== undefined)
-      yield {
-        reason: "unfit",
-        problem: `replica ${report.replica} ${report.splitObstacle.problem}`,
-        remedy: report.splitObstacle.remedy,
-      }
+  for (const report of group === splitting ? reports.values() : []) {
+    const found = report.splitObstacle ?? (tags === true ? undefined : report.untaggedSplitObstacle)
+    if (found !== undefined)
+      yield { reason: "unfit", problem: `replica ${report.replica} ${found.problem}`, remedy: found.remedy }
+  }
   for (const name of membersOf({ rosters })) {
     const report = reports.get(name)
     if (report === undefined)

@@ -87,13 +87,18 @@ export class BacklogPolicy {
     return backlog.isOverflowing(type, this.#sizes.limits()) && backlog.bytesOf(type) >= SHEDDING_BYTES_MIN
   }
 
-  /** Returns the terms for the actions of the handler of `handled`. */
-  termsFor(handled: Message, actions: ReadonlyArray<Action>, nowMs: number): SendTerms {
+  /** Returns the terms for the actions of the handler of `handled`. A callee's messages fill its own class's backlog. */
+  termsFor(handled: Message, nested: ReadonlyArray<Action>, nowMs: number): SendTerms {
     const [{ type, member }, { backlog, timers }, limits] = [handled, this.#sizes, this.#sizes.limits()]
-    const isLarge =
-      backlog.bytesOf(type) >=
-        LARGE_BACKLOG_SHARE * Math.max(limits.partitionBacklogBytes, SHEDDING_BYTES_MIN) || this.mayShed(type)
-    const hasManyTimers = timers.isOverflowing(type, limits) && timers.bytesOf(type) >= SHEDDING_BYTES_MIN
+    const actions = flattened(nested)
+    const senders = [type]
+    for (const one of actions) if (one._tag === "Called" && one.actions.length > 0) senders.push(one.type)
+    const largeBytes = LARGE_BACKLOG_SHARE * Math.max(limits.partitionBacklogBytes, SHEDDING_BYTES_MIN)
+    const mayShed = senders.some((one) => this.mayShed(one))
+    const isLarge = mayShed || senders.some((one) => backlog.bytesOf(one) >= largeBytes)
+    const hasManyTimers = senders.some(
+      (one) => timers.isOverflowing(one, limits) && timers.bytesOf(one) >= SHEDDING_BYTES_MIN,
+    )
     if (!isLarge && !hasManyTimers) return USUAL_TERMS
     let [sentBytes, repetitions] = [0, 0]
     for (const action of actions) {
@@ -103,7 +108,7 @@ export class BacklogPolicy {
     }
     const multiplies = isLarge && sentBytes >= MULTIPLYING_FACTOR * sizeOfSend(handled)
     // A handler that had started before its class was held loses nothing.
-    const isExcess = multiplies && this.mayShed(type) && !this.isHeld(type)
+    const isExcess = multiplies && mayShed && !this.isHeld(type)
     return {
       extraHops:
         multiplies && isLooping(handled)
@@ -113,6 +118,11 @@ export class BacklogPolicy {
       timers: hasManyTimers && repetitions > 1 ? excessOf("timers", handled, limits) : undefined,
     }
   }
+}
+
+function flattened(actions: ReadonlyArray<Action>): ReadonlyArray<Action> {
+  if (!actions.some(({ _tag }) => _tag === "Called")) return actions
+  return actions.flatMap((one) => (one._tag === "Called" ? [one, ...flattened(one.actions)] : one))
 }
 
 function sizeOfSend({ args }: SendAction | Message): number {

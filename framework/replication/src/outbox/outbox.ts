@@ -226,11 +226,21 @@ export class TransactionalOutbox {
 
   /** Applies the actions of a command whose changes are kept. Call it also if there are none. */
   record(command: ActionOrigin, actions: ReadonlyArray<Action>, terms = USUAL_TERMS): void {
-    const origin = actions.length > 0 ? this.#withStoredTrace(command) : command
+    this.#record(actions.length > 0 ? this.#withStoredTrace(command) : command, actions, terms, { count: 0 })
+  }
+
+  /** `sent` counts the messages of all commands of a transaction, so that no two get the same stable id. */
+  #record(
+    origin: ActionOrigin,
+    actions: ReadonlyArray<Action>,
+    terms: SendTerms,
+    sent: { count: number },
+  ): void {
     const { type, key, trace = "" } = origin
-    let sent = 0
     for (const action of actions) {
-      if (action._tag === "Send") this.#send(origin, action, terms, sent++)
+      if (action._tag === "Send") this.#send(origin, action, terms, sent.count++)
+      else if (action._tag === "Called")
+        this.#record({ ...origin, type: action.type, key: action.key }, action.actions, terms, sent)
       else if (action._tag === "Cancel")
         this.scheduler.cancel(this.timers.named(ownerOf(origin), action.name))
       else if (action._tag === "Emit")

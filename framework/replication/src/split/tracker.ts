@@ -3,6 +3,7 @@ import {
   invariant,
   Ownership,
   type Partition,
+  type Partitioning,
   partitionOf,
   PARTITIONS_MAX,
   STATE_TREE_BUCKET_COUNT,
@@ -72,6 +73,14 @@ export class SplitTracker {
   /** The group's number of partitions, as far as this partition's own actors are concerned. */
   get partitions(): number {
     return this.#state.partitions ?? this.#options.partitions ?? 1
+  }
+
+  get partitioning(): Partitioning {
+    const { partitions, decision } = this.#state
+    return {
+      partitions: this.partitions,
+      tags: partitions === undefined ? this.#options.tags : decision?.tags,
+    }
   }
 
   get ownership(): Ownership | undefined {
@@ -204,9 +213,8 @@ export class SplitTracker {
 
   #become(state: SplitState): void {
     const { partition } = this.#options
-    const { phase, decision } = (this.#state = state)
-    const tags = state.partitions === undefined ? this.#options.tags : decision?.tags
-    const { partitions, isDivided } = this
+    const { phase } = (this.#state = state)
+    const [{ partitions, tags }, { isDivided }] = [this.partitioning, this]
     this.#isChanged = true
     this.#ownership = Ownership.of(partition, {
       partitions,

@@ -3,9 +3,10 @@ import {
   type ActorDefinition,
   defineActor,
   DefinitionError,
+  findUnfitTransaction,
   schemaWarnings,
 } from "@lockstep/actor"
-import type { Mode } from "@lockstep/core"
+import type { Mode, Partitioning } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
 import type { QuorumSizes, Reads, ReplicationMode } from "@lockstep/replication"
 
@@ -22,6 +23,17 @@ export function validatedReplicationModeOf(actorClass: ActorClass, group: GroupD
       remedy: "Add replicas to the group, or configure the class's replication mode to tolerate fewer faults",
     })
   return mode
+}
+
+/** Throws DefinitionError if the actors of a transaction might lie in different partitions of such a group. */
+export function checkTransactionScopes(actors: ReadonlyArray<ActorClass>, partitioning: Partitioning): void {
+  const unfit = findUnfitTransaction(actors.map(defineActor), partitioning)
+  if (unfit !== undefined)
+    throw new DefinitionError({
+      ...unfit,
+      problem: `${unfit.problem}, and this one has ${partitioning.partitions}`,
+      remedy: `To host it, ${unfit.remedy}`,
+    })
 }
 
 /** Returns the class's replication mode. Throws DefinitionError if the mode is unsupported. */

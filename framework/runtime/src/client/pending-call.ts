@@ -131,7 +131,9 @@ export class PendingCall implements SubmittedCall {
       }
       case "Refused": {
         const error = refusalErrorOf(this.callee, outcome)
-        return this.reject(PRECEDES_KEY.has(outcome.reason) ? this.withUnreadKey(error) : error)
+        // A transaction's callee may be forbidden too, after the key has been looked up.
+        const isUnread = PRECEDES_KEY.has(outcome.reason) && outcome.isUndone !== true
+        return this.reject(isUnread ? this.withUnreadKey(error) : error)
       }
     }
   }

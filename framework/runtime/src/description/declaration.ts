@@ -91,6 +91,7 @@ export function declareActor<Instance extends object, ClassMode = unknown>(
     idempotencyPeriodMs: undefined,
     hasTables: false,
     tableFields: [],
+    hasTransactions: false,
     expiresAfterMs: undefined,
     mayBeLegacy: false,
     values: declaration.values ? new ValueClasses([]) : NO_VALUES,

@@ -3,7 +3,6 @@ import {
   type ActorDefinition,
   type ActorTable,
   type Action,
-  defineActor,
   type Injector,
   RUN_CANCEL_METHOD,
   RUN_STATUS_METHOD,
@@ -12,7 +11,6 @@ import {
 import { ByteReader, ByteWriter, GroupName, Partition, printableLines } from "@lockstep/core"
 import { type Delivery, failureOf, receivedMessageOf, TransactionalOutbox } from "@lockstep/replication"
 import { InMemoryEventSource } from "../events/in-memory-event-source.ts"
-import type { GroupAssignment } from "../group/class-split.ts"
 import type { InMemoryCall, InMemoryResult } from "./in-memory-runners.ts"
 import { InMemoryWorkflows } from "./in-memory-workflows.ts"
 import { SkippedTime } from "../timing/clock-offsets.ts"
@@ -21,8 +19,8 @@ import { realTime, TIMER_MS_MAX } from "../timing/real-time.ts"
 /** The parts of an in-memory client that its messages need. */
 interface MessagingHost {
   readonly definitions: ReadonlyMap<string, ActorDefinition>
-  /** The groups that the classes would have in production. */
-  readonly groups: GroupAssignment
+  /** The group that each class would have in production. */
+  readonly groups: ReadonlyMap<string, GroupName>
   readonly client: string
   /** The actors of the `stateMachine` classes. */
   readonly actors: ActorTable
@@ -48,7 +46,6 @@ export class InMemoryMessaging {
   /** Undefined unless a class has a workflow. */
   readonly workflows: InMemoryWorkflows | undefined
   readonly #host: MessagingHost
-  readonly #groupOfClass: ReadonlyMap<string, GroupName>
   /** The deliveries that wait for their actors, or whose asynchronous handlers are running. */
   readonly #started = new WeakSet<Delivery>()
   readonly #skipped = new SkippedTime()
@@ -60,7 +57,7 @@ export class InMemoryMessaging {
   #cancelAlarm: (() => void) | undefined
 
   constructor(host: MessagingHost) {
-    const { definitions, client, groups } = host
+    const { definitions, client } = host
     const place = { group: GroupName("main"), partition: Partition(0), partitions: 1, logId: "memory" }
     this.#host = host
     const skipped = this.#skipped
@@ -78,11 +75,6 @@ export class InMemoryMessaging {
         skipped,
         onWork: () => this.deliver(),
       })
-    this.#groupOfClass = new Map(
-      [...groups].flatMap(([group, classes]) =>
-        classes.map((one) => [defineActor(one).type, GroupName(group)]),
-      ),
-    )
   }
 
   /** Returns the outcome of a call for a run's status or cancellation. Returns undefined for any other call. */
@@ -165,7 +157,7 @@ export class InMemoryMessaging {
       // The handler and its `allow` list see the sender's real group.
       const message = receivedMessageOf({
         ...delivery,
-        senderGroup: this.#groupOfClass.get(senderType) ?? delivery.senderGroup,
+        senderGroup: this.#host.groups.get(senderType) ?? delivery.senderGroup,
       })
       const isWanted = (): boolean => !this.#isClosed && this.outbox.isWaiting(delivery)
       this.#host.run(

@@ -9,6 +9,8 @@ import {
   isDeletedRow,
   isTombstone,
   KeyIndex,
+  LONE_PARTITION,
+  type PartitionFacts,
   type ReceivedMessage,
   type Injector,
 } from "@lockstep/actor"
@@ -54,14 +56,17 @@ export interface InMemoryRunner {
 export class StateMachineRunner implements InMemoryRunner {
   readonly actors: ActorTable
   readonly #writer = new ByteWriter()
+  readonly #groupOf: PartitionFacts["groupOf"]
 
-  constructor(definitions: ReadonlyMap<string, ActorDefinition>) {
+  constructor(definitions: ReadonlyMap<string, ActorDefinition>, groupOf: PartitionFacts["groupOf"]) {
+    this.#groupOf = groupOf
     this.actors = new ActorTable({ definitions, determinism: "checked", callers: "named" })
   }
 
   run(call: InMemoryCall, done: (result: InMemoryResult) => void): void {
     const { type, key, member, client, args, number, nowMs, outbox, message } = call
     const target = this.actors.find(type, member, SEMANTICS_VERSION, message)
+    const hasOpenRuns: PartitionFacts["hasOpenRuns"] = (actor) => outbox?.runs.hasOpen(actor) === true
     const position = {
       log: "memory",
       seq: number + 1,
@@ -73,7 +78,8 @@ export class StateMachineRunner implements InMemoryRunner {
       routes: outbox?.routes,
       message,
       observer: PRINTING_OBSERVER,
-      hasOpenRuns: outbox?.runs.hasOpen(call) === true,
+      hasOpenRuns: hasOpenRuns(call),
+      facts: { ...LONE_PARTITION, groupOf: this.#groupOf, hasOpenRuns },
     }
     const command = { key, ...sliceOf(args) }
     let actions: InMemoryResult["actions"]

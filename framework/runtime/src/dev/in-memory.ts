@@ -2,6 +2,7 @@ import {
   type ActorClass,
   type ActorDefinition,
   type ActorCallTarget,
+  defineActor,
   defineActors,
   type EffectAttempt,
   usesMessaging,
@@ -25,7 +26,7 @@ import type { GroupDescriptor } from "@lockstep/nats"
 import type { ClientCounts, ReplicationMode } from "@lockstep/replication"
 import { ROOT_CONTEXT } from "@opentelemetry/api"
 import { type Client, type ClientBackend, createClient, type GroupBackend } from "../client/client.ts"
-import { type GroupAssignment, splitClasses } from "../group/class-split.ts"
+import { splitClasses } from "../group/class-split.ts"
 import { replicationModeOf } from "../classes/hosting.ts"
 import { rememberFailedCall } from "../client/retry.ts"
 import { providersOf } from "../effects/effect-runner.ts"
@@ -114,7 +115,12 @@ export function createInMemoryClient(
   const definitions = defineActors(actors)
   const group = groupOf(definitions)
   for (const actorClass of actors) replicationModeOf(actorClass)
-  const groups = splitClasses(actors, group.group, new Map()) // rejects what a host rejects
+  const assignment = splitClasses(actors, group.group, new Map()) // rejects what a host rejects
+  const groups = new Map(
+    [...assignment].flatMap(([name, classes]) =>
+      classes.map((one) => [defineActor(one).type, GroupName(name)]),
+    ),
+  )
   const injector = new Injector(providersOf(options))
   const engine = new InMemoryEngine({ definitions, groups, client, clock, injector })
   const invoke = (callee: ActorCallTarget, given: ByteSlice, mode: ReplicationMode): Promise<unknown> => {
@@ -166,7 +172,7 @@ class InMemoryEngine {
 
   constructor(options: {
     readonly definitions: ReadonlyMap<string, ActorDefinition>
-    readonly groups: GroupAssignment
+    readonly groups: ReadonlyMap<string, GroupName>
     readonly client: string
     readonly clock: () => number
     readonly injector: Injector
@@ -174,7 +180,7 @@ class InMemoryEngine {
     const { definitions, clock } = options
     this.#client = options.client
     this.#clock = clock
-    this.#stateMachine = new StateMachineRunner(definitions)
+    this.#stateMachine = new StateMachineRunner(definitions, (type) => options.groups.get(type) ?? "")
     this.#singleReplica = new SingleReplicaRunner(
       definitions,
       () => this.messaging?.workflows?.now() ?? clock(),

@@ -36,7 +36,12 @@ import type { GroupHost, Host } from "./running-host.ts"
 import { purposeOf } from "../group/assignment.ts"
 import { changedModeError } from "../group/class-split.ts"
 import { announceGroup, findGroupWithCacheFallback, serveGroupDescriptor } from "../group/find-group.ts"
-import { validatedReplicationModeOf, usesLog, classWarningsOf } from "../classes/hosting.ts"
+import {
+  validatedReplicationModeOf,
+  usesLog,
+  classWarningsOf,
+  checkTransactionScopes,
+} from "../classes/hosting.ts"
 import { GroupDescriptorCache } from "../group/cached-group.ts"
 import { notifyListener } from "../group/listener.ts"
 import { LoadTurn } from "./load-turn.ts"
@@ -141,12 +146,14 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     await connection.close()
   }
   try {
+    checkTransactionScopes(options.actors, { ...options.create, partitions: options.create?.partitions ?? 1 })
     const group = await joinGroup(connection, options, (detail) =>
       onEvent({ event: "group-differs", detail }),
     )
     checkSigningKey(connection.key, group, `replica-${replica}`)
     checkMayHost(group, options)
     checkRoomForMessages(options.actors, group, connection)
+    checkTransactionScopes(options.actors, group)
     const uses = options.actors.flatMap((one) => validatedReplicationModeOf(one, group).uses)
     const known = new KnownGroup(connection, group)
     const shared = await completeSetup({ connection, group, replica, options, ahead }, onEvent)

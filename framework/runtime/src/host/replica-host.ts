@@ -133,7 +133,14 @@ export class ReplicaHost {
     const executed = { mode, definitions, build: build.digest, traceKeys, share: this.#share, ...place }
     const tracer = new ExecutionTracer(executed, replications)
     const callers = (): CallerIdentityMode => this.#parts.callers
-    const observer = new ExecutionObserver(tracer, { ...started, place, traceKeys, callers, onEvent })
+    const observer = new ExecutionObserver(tracer, {
+      ...started,
+      place,
+      traceKeys,
+      callers,
+      onEvent,
+      onCall: (index, callee) => this.#parts.inspection.witness?.called(index, callee),
+    })
     this.#largeActors = createLargeActorReporter(started, mode, onEvent)
     const listener = { onInput, onEvent, status: this.#currentStatus }
     this.#parts = new ReplicaComponents(started, { mode, observer, replications }, listener)

@@ -1,6 +1,6 @@
 import { statfsSync } from "node:fs"
-import { type ActorDefinition, defineActor } from "@lockstep/actor"
-import type { Build } from "@lockstep/core"
+import { type ActorDefinition, defineActor, findUnfitTransaction } from "@lockstep/actor"
+import type { Build, Partitioning } from "@lockstep/core"
 import type { Connection, GroupDescriptor } from "@lockstep/nats"
 import { DEFAULT_CLIENT_LIMITS, type ReplicationMode } from "@lockstep/replication"
 import type { HostStatus } from "../reports/deprecated-names.ts"
@@ -66,7 +66,9 @@ export function replicaReportOf(
 ): ReplicaReport {
   const mode = strictestModeOf(actors, host.group)
   const { kind, traits, quorum, holders, uses } = mode
-  const splitObstacle = splitObstacleOf(mode, { dataDir, storesRemovedOutbox })
+  const splitObstacle =
+    transactionObstacleOf(actors, { tags: true }) ?? splitObstacleOf(mode, { dataDir, storesRemovedOutbox })
+  const untaggedSplitObstacle = transactionObstacleOf(actors, { tags: false })
   return {
     replica: host.replica,
     group: host.group.group,
@@ -87,6 +89,7 @@ export function replicaReportOf(
         erasedFiles: erasedFilesOf(dataDir, host.group.group),
       }),
     ...(splitObstacle && { splitObstacle }),
+    ...(untaggedSplitObstacle && { untaggedSplitObstacle }),
     ...(oldCallers.length > 0 && { oldCallers }),
     ...(forbiddenChannels.length > 0 && { forbiddenChannels }),
     engine: host.build.parts.get("Node"),
@@ -113,6 +116,19 @@ function erasedFilesOf(dataDir: string, group: string): Array<Pick<ErasedFile, "
   } catch {
     return [] // a replica with a failed disk still reports
   }
+}
+
+function transactionObstacleOf(
+  actors: HostOptions["actors"],
+  { tags }: Pick<Partitioning, "tags">,
+): ReplicaReport["splitObstacle"] {
+  const unfit = findUnfitTransaction(actors.map(defineActor), { partitions: 2, tags })
+  return (
+    unfit && {
+      problem: `hosts ${unfit.actorClass}.${unfit.member}, and ${unfit.problem}`,
+      remedy: unfit.remedy,
+    }
+  )
 }
 
 function splitObstacleOf(

@@ -21,7 +21,9 @@ import {
 import type { EvidenceStore } from "./evidence-store.ts"
 import type { LogWitness } from "./log-witness.ts"
 import {
+  type ActorName,
   type ActorSnapshot,
+  CALLEES_MAX,
   DISPUTED_MAX,
   type Evidence,
   type RecordedCommand,
@@ -85,7 +87,16 @@ export class DissentRecorder {
     const commands = commandsOf(batch, results, calls)
     const [first] = commands
     if (first === undefined || !this.#records.take()) return
-    const evidence: Evidence = {
+    const indexes = commands.map(({ index }) => index)
+    const callees = distinct([...commands, ...this.#witness.calleesOf(seq, indexes)])
+      .slice(distinct(commands).length)
+      .slice(0, CALLEES_MAX)
+    const withSample = (before: Evidence): Evidence => ({
+      ...before,
+      samples: [...before.samples, this.#sample(distinct(commands), commands)],
+      ...(callees.length > 0 && { callees: [...(before.callees ?? []), this.#sample(callees, commands)] }),
+    })
+    const evidence = withSample({
       kind: "answers",
       seq,
       timeMs: Number(entry.timeNs / 1_000_000n),
@@ -93,9 +104,9 @@ export class DissentRecorder {
       call: { type: first.type, key: first.key, method: first.method },
       commands,
       votes,
-      samples: [this.#sample(commands)],
+      samples: [],
       notes: [],
-    }
+    })
     this.#store.add(evidence)
     const [untilNs, position] = [
       entry.timeNs + BigInt(SECOND_SAMPLE_MS) * 1_000_000n,
@@ -103,7 +114,7 @@ export class DissentRecorder {
     ]
     const sampleAgain = (): void => {
       if (this.#status()?.applied === position) return
-      this.#store.add({ ...evidence, samples: [...evidence.samples, this.#sample(commands)] }, evidence)
+      this.#store.add(withSample(evidence), evidence)
     }
     if (this.#witness.timeNs <= untilNs)
       this.#witness.readBefore(
@@ -113,15 +124,26 @@ export class DissentRecorder {
       )
   }
 
-  #sample(commands: ReadonlyArray<RecordedCommand>): ReadonlyArray<ActorSnapshot> {
-    const actors = Map.groupBy(commands, ({ type, key }) => `${type}\0${key}`)
+  #sample(
+    actors: ReadonlyArray<ActorName>,
+    commands: ReadonlyArray<RecordedCommand>,
+  ): ReadonlyArray<ActorSnapshot> {
     const status = this.#status()
-    return Array.from(actors.values(), (calls) => {
-      const { type = "", key = "" } = calls[0] ?? {}
+    return actors.map(({ type, key }) => {
+      const calls = commands.filter((one) => one.type === type && one.key === key)
       const selection = { _tag: "Evidence", args: calls.flatMap(argumentsOf) } as const
-      return snapshotActor(status, { type, key, isOrdered: true }, SAMPLE_BYTES_MAX / actors.size, selection)
+      return snapshotActor(
+        status,
+        { type, key, isOrdered: true },
+        SAMPLE_BYTES_MAX / actors.length,
+        selection,
+      )
     })
   }
+}
+
+function distinct(actors: ReadonlyArray<ActorName>): ReadonlyArray<ActorName> {
+  return [...new Map(actors.map((one) => [`${one.type}\0${one.key}`, one])).values()]
 }
 
 function argumentsOf({ args }: RecordedCommand): ReadonlyArray<unknown> {

@@ -1,5 +1,6 @@
-import type { Entry, StoredBatchResult } from "@lockstep/core"
+import { ByteReader, ByteWriter, type Entry, type StoredBatchResult } from "@lockstep/core"
 import type { ExecutionWitness } from "@lockstep/replication"
+import type { ActorName } from "../reports/inspection.ts"
 import { RecentBytes } from "./recent-bytes.ts"
 
 /** A wish to read the state between two log entries. */
@@ -10,6 +11,7 @@ interface Appointment {
 }
 
 const APPOINTMENTS_MAX = 32
+const CALLED_BYTES_MAX = 1024 * 1024
 
 /**
  * Remembers a state machine's latest entries and results, and lets others read its state at a place in the log.
@@ -18,6 +20,9 @@ const APPOINTMENTS_MAX = 32
 export class LogWitness implements ExecutionWitness {
   readonly entries: RecentBytes = new RecentBytes()
   readonly results: RecentBytes = new RecentBytes()
+  /** The callees of each batch's transactions. Undefined until there is one. */
+  #callees: RecentBytes | undefined
+  readonly #called = new ByteWriter()
   readonly #appointments = new Set<Appointment>()
   #seq = 0
   #timeNs = 0n
@@ -35,6 +40,7 @@ export class LogWitness implements ExecutionWitness {
   entryArrives(entry: Entry): void {
     if (this.#appointments.size > 0)
       for (const appointment of this.#appointments) if (appointment.isTooLate(entry)) this.#keep(appointment)
+    this.#called.reset()
     this.#seq = entry.seq
     this.#timeNs = entry.timeNs
     this.entries.add(entry.seq, entry.payload, entry.timeNs)
@@ -42,7 +48,27 @@ export class LogWitness implements ExecutionWitness {
 
   answered({ seq, outcomes }: StoredBatchResult): void {
     // The result of a repeated batch has the position of the first copy.
-    if (seq === this.#seq) this.results.add(seq, outcomes, 0n)
+    if (seq !== this.#seq) return
+    this.results.add(seq, outcomes, 0n)
+    if (this.#called.length > 0) (this.#callees ??= new RecentBytes()).add(seq, this.#called.view(), 0n)
+  }
+
+  /** Remembers a callee of the transaction at `index` of the latest entry. */
+  called(index: number, { type, key }: ActorName): void {
+    if (this.#called.length > CALLED_BYTES_MAX) return
+    this.#called.varint(index)
+    this.#called.string(type)
+    this.#called.string(key)
+  }
+
+  /** Yields the actors that the transactions at these indexes of a batch have called, once for each call. */
+  *calleesOf(seq: number, indexes: ReadonlyArray<number>): Generator<ActorName> {
+    const bytes = this.#callees?.find(seq)?.bytes
+    if (bytes === undefined) return
+    for (const reader = new ByteReader(Buffer.from(bytes)); reader.remaining > 0;) {
+      const [index, type, key] = [reader.varint(), reader.string(), reader.string()]
+      if (indexes.includes(index)) yield { type, key }
+    }
   }
 
   /**
@@ -70,6 +96,7 @@ export class LogWitness implements ExecutionWitness {
   clear(): void {
     this.entries.clear()
     this.results.clear()
+    this.#callees = undefined
   }
 
   #keep(appointment: Appointment): void {

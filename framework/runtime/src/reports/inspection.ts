@@ -124,6 +124,8 @@ export interface Evidence extends EvidenceSummary {
   readonly votes: ReadonlyMap<string, string>
   /** The actors concerned, at up to two positions, earliest first. */
   readonly samples: ReadonlyArray<ReadonlyArray<ActorSnapshot>>
+  /** Likewise, the other actors that transactions among the commands have called. */
+  readonly callees?: ReadonlyArray<ReadonlyArray<ActorSnapshot>> | undefined
   readonly notes: ReadonlyArray<string>
 }
 
@@ -139,6 +141,8 @@ export interface RecordedCommand extends ActorName {
 
 /** The number of calls, or of actors, in the evidence of one disagreement. */
 export const DISPUTED_MAX = 4
+/** The number of callees in the evidence of one disagreement. */
+export const CALLEES_MAX = 1000
 /** The number of differing pages in the evidence of one actor. */
 export const DISPUTED_PAGES_MAX = 8
 /** The size of the states that one sample of the evidence holds. */

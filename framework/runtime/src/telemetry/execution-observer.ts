@@ -39,6 +39,8 @@ interface ExecutionObserverOptions {
   readonly activity: ActivityRecorder
   readonly callers: () => CallerIdentityMode
   readonly onEvent: (event: HostEvent) => void
+  /** Receives each callee of the transaction at `index` of the running batch. */
+  readonly onCall?: (index: number, callee: Pick<CommandIdentity, "type" | "key">) => void
 }
 
 const STACK_LENGTH_MAX = 8192
@@ -93,6 +95,12 @@ export class ExecutionObserver implements CommandObserver {
       const call = { ...identity, kind: this.#kindOf(command), durationMs, ...result }
       this.#activity.addCall(call, waitedMs + durationMs)
     })
+  }
+
+  beginCall(call: CommandIdentity, index: number | undefined): CommandTraceHandle | undefined {
+    if (index !== undefined) this.#options.onCall?.(index, call)
+    const spans = running && this.#tracer.beginCall(call, running.spans)
+    return spans && new Execution(spans, undefined, running)
   }
 
   runUntraced<Result>(command: () => Result, sent?: string): Result {
@@ -252,9 +260,11 @@ let running: Execution | undefined
 class Execution implements CommandTraceHandle {
   readonly spans: CommandTrace
   readonly #onEnd: ((result: ExecutionResult) => void) | undefined
+  readonly #caller: Execution | undefined
   #hasFailed = false
 
-  constructor(spans: CommandTrace, onEnd?: (result: ExecutionResult) => void) {
+  constructor(spans: CommandTrace, onEnd?: (result: ExecutionResult) => void, caller?: Execution) {
+    this.#caller = caller
     this.spans = spans
     this.#onEnd = onEnd
   }
@@ -270,6 +280,7 @@ class Execution implements CommandTraceHandle {
   fail(exception: Parameters<CommandTrace["fail"]>[0]): void {
     this.#hasFailed = true
     this.spans.fail(exception)
+    this.#caller?.fail(exception) // no caller in a transaction can handle an exception
   }
 
   end(encoded: Uint8Array): void {

@@ -68,6 +68,7 @@ const evidence: z.ZodType<Evidence> = summary.extend({
   commands: z.array(command).max(16),
   votes: z.map(z.string(), z.string()),
   samples: z.array(z.array(snapshot).max(16)).max(4),
+  callees: z.array(z.array(snapshot).max(1000)).max(4).optional(),
   notes: z.array(z.string()).max(16),
 })
 

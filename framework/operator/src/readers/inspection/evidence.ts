@@ -1,5 +1,6 @@
 import { callerNameOfClientId, decode, decodeOutcomes, Malformed } from "@lockstep/core"
 import type { Evidence, InspectionAnswers } from "@lockstep/runtime"
+import { formatCountOf } from "../../text/figures.ts"
 import { compareCopies, divergedCopiesOf, jsonFormOf, type ReplicaSnapshot } from "./comparison.ts"
 import type {
   ActorInspection,
@@ -12,6 +13,8 @@ import { groupValues, textOfValue } from "./value-text.ts"
 
 type EvidenceSummary = InspectionAnswers["Dissents"][number]
 type RecordedCommand = Evidence["commands"][number]
+
+const SHOWN_CALLEES_MAX = 8
 
 /** A record, with the replica that has sent it. */
 export interface ReplicaEvidence extends Evidence {
@@ -47,15 +50,20 @@ export function describeDissent(
   const summary = summariseDissent(partition, records)
   const answers = records.filter(({ kind }) => kind === "answers")
   const commands = commandsOf(answers, place.isSigned)
-  const snapshots = records.flatMap(({ replica, samples }) =>
-    samples.flat().map((one) => Object.assign(one, { replica })),
-  )
-  const actors = [...Map.groupBy(snapshots, ({ type, key }) => `${type}\0${key}`).values()].map(
-    (all): ActorInspection => {
+  const compare = (part: "samples" | "callees"): ReadonlyArray<ActorInspection> => {
+    const snapshots = records.flatMap(({ replica, [part]: samples = [] }) =>
+      samples.flat().map((one) => Object.assign(one, { replica })),
+    )
+    return Array.from(Map.groupBy(snapshots, ({ type, key }) => `${type}\0${key}`).values(), (all) => {
       const { type = "", key = "" } = all[0] ?? {}
       return Object.assign({ group, partition, type, key }, compareCopies(comparableCopiesOf(all), unread))
-    },
+    })
+  }
+  const callees = compare("callees")
+  const differing = ["diverged", "unsettled"].flatMap((verdict) =>
+    callees.filter((one) => one.verdict === verdict),
   )
+  const actors = [...compare("samples"), ...differing.slice(0, SHOWN_CALLEES_MAX)]
   const isLater = actors.some(({ replicas }) =>
     replicas.some((copy) => "position" in copy && copy.position !== summary.seq),
   )
@@ -64,6 +72,11 @@ export function describeDissent(
   const notes = [
     ...records.flatMap((record) => record.notes),
     ...voteNotesOf(answers),
+    ...(callees.length > 0
+      ? [
+          `The copies differ for ${differing.length} of ${formatCountOf(callees.length, "callee")}${differing.length > SHOWN_CALLEES_MAX ? `. The first ${SHOWN_CALLEES_MAX} are shown` : ""}.`,
+        ]
+      : []),
     ...(summary.isConfirmed === true ? [] : ["The replicas' own records show no difference."]),
     ...(isUnnamed ? ["The results of the batch differ, but the caller could not tell in which call."] : []),
     ...(isLater

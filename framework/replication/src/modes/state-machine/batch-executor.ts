@@ -6,6 +6,7 @@ import {
   type CommandTraceHandle,
   type CommandObserver,
   type CommandPosition,
+  type PartitionFacts,
   type Stopwatch,
   type ResolvedMethod,
   type ArrivingCall,
@@ -59,6 +60,7 @@ export class BatchExecutor {
   readonly #sessions: SessionTable
   readonly #gate: ExecutionGate
   readonly #split: Pick<SplitTracker, "ownership">
+  readonly #facts: PartitionFacts
   readonly #outbox: TransactionalOutbox | undefined
   readonly #observer: CommandObserver | undefined
   readonly #stopwatch: Stopwatch | undefined
@@ -78,6 +80,7 @@ export class BatchExecutor {
     readonly sessions: SessionTable
     readonly gate: ExecutionGate
     readonly split: Pick<SplitTracker, "ownership">
+    readonly facts: PartitionFacts
     readonly outbox?: TransactionalOutbox | undefined
     readonly observer: CommandObserver | undefined
     readonly stopwatch: Stopwatch | undefined
@@ -88,6 +91,7 @@ export class BatchExecutor {
     this.#sessions = options.sessions
     this.#gate = options.gate
     this.#split = options.split
+    this.#facts = options.facts
     this.#outbox = options.outbox
     this.#observer = options.observer
     this.#stopwatch = options.stopwatch
@@ -199,6 +203,7 @@ export class BatchExecutor {
       routes: outbox?.routes,
       ownership,
       observer,
+      facts: this.#facts,
       hasOpenRuns: false,
       backlog: undefined as string | undefined, // set for each command
       recurringTimers: undefined as ReadonlyArray<string> | undefined, // set with `backlog`
@@ -248,7 +253,7 @@ export class BatchExecutor {
         !isObserved(observer, definition.type, command.key, member.name, trace, nowMs)
       ) {
         const actions = this.#actors.execute(writer, target, command, position)
-        if (definition.messaging) this.#record(batch, command, target, actions)
+        if (mayHaveActions(target)) this.#record(batch, command, target, actions)
         lap?.(definition.type, member, writer.view().subarray(start))
         continue
       }
@@ -316,7 +321,7 @@ export class BatchExecutor {
     const identity = commandIdentityOf(target, command.key, position)
     const observation = observer.begin({ ...identity, trace, orderedMs: position.nowMs })
     const actions = observation.run(() => this.#actors.execute(this.#outcomes, target, command, position))
-    if (target.definition.messaging) this.#record(batch, command, target, actions)
+    if (mayHaveActions(target)) this.#record(batch, command, target, actions)
     return observation
   }
 
@@ -348,6 +353,11 @@ export class BatchExecutor {
   #resultAtCursor(session: SessionId, number: number, count: number, outcomes: Buffer): StoredBatchResult {
     return { seq: this.#cursor.seq, chain: this.#cursor.chain, session, number, count, outcomes }
   }
+}
+
+/** A transaction carries the actions of its callees, even if its own class has no messaging. */
+function mayHaveActions({ definition, member }: ResolvedMethod): boolean {
+  return definition.messaging || member.transaction !== undefined
 }
 
 function isNamed(span: string | undefined): span is string {

@@ -5,6 +5,7 @@ import {
   type CommandPosition,
   commandIdentityOf,
   isObserved,
+  type PartitionFacts,
   screenCall,
   type Stopwatch,
 } from "@lockstep/actor"
@@ -32,6 +33,7 @@ export class MessageExecutor {
   readonly #actors: ActorTable
   readonly #outbox: TransactionalOutbox
   readonly #gate: ExecutionGate
+  readonly #facts: PartitionFacts
   readonly #workflows: WorkflowEngine
   readonly #outcome = new ByteWriter(1024)
 
@@ -39,11 +41,13 @@ export class MessageExecutor {
     readonly actors: ActorTable
     readonly outbox: TransactionalOutbox
     readonly gate: ExecutionGate
+    readonly facts: PartitionFacts
     readonly workflows: WorkflowEngine
   }) {
     this.#actors = parts.actors
     this.#outbox = parts.outbox
     this.#gate = parts.gate
+    this.#facts = parts.facts
     this.#workflows = parts.workflows
   }
 
@@ -95,6 +99,7 @@ export class MessageExecutor {
       routes,
       message,
       observer,
+      facts: this.#facts,
       backlog: this.#outbox.runLimitOf(target.definition, target.member),
       hasOpenRuns: this.#outbox.runs.hasOpen(delivery.message),
     }

@@ -1,4 +1,4 @@
-import type { ActorTable } from "@lockstep/actor"
+import type { ActorTable, PartitionFacts } from "@lockstep/actor"
 import { type Digest, OPERATOR_SOURCE, withoutErrorMark } from "@lockstep/core"
 import { deadLetterEventsOf } from "../../messaging/dead-letter-event.ts"
 import { Relay } from "../../messaging/delivery/relay.ts"
@@ -32,6 +32,7 @@ interface ReplicaParts {
   readonly cursor: LogCursor
   readonly voter: Voter
   readonly gate: ExecutionGate
+  readonly facts: PartitionFacts
   /** Returns the version of the execution rules at the cursor. */
   semantics(): number
   /** Returns the digest of the active build at the cursor, if the log names one. */
@@ -74,7 +75,7 @@ export class StateMachineMessaging {
       replicatedQuarantine: () => parts.gate.quarantine,
     })
     this.#relay = new Relay(this.outbox, options.replica)
-    const [{ outbox }, { actors, voter, gate }] = [this, parts]
+    const [{ outbox }, { actors, voter, gate, facts }] = [this, parts]
     this.#workflows = new WorkflowEngine({
       ...options,
       outbox,
@@ -83,7 +84,7 @@ export class StateMachineMessaging {
       voters: () => voter.roster.voters,
     })
     this.#effects = new EffectScheduler(outbox.runs, options, options.replica, options.watchdog?.reads)
-    this.#executor = new MessageExecutor({ actors, outbox, gate, workflows: this.#workflows })
+    this.#executor = new MessageExecutor({ actors, outbox, gate, facts, workflows: this.#workflows })
     this.#entry = { log, seq: 0, nowMs: 0, semantics: 0, observer: undefined, stopwatch: undefined }
   }
 

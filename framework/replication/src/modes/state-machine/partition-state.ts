@@ -1,6 +1,7 @@
 import {
   type ActorTable,
   OUTBOX_CLASS,
+  type PartitionFacts,
   usesMessaging,
   checkpointsEarlyUnder,
   votesOnStuckCalls,
@@ -126,12 +127,20 @@ export class PartitionState {
     this.schema = new SchemaTracker(definitions)
     this.cutover = new BuildCutover(options, { votes, roster, keepsCopies })
     const { gate } = this
+    const facts: PartitionFacts = {
+      partitioning: () => this.split.partitioning,
+      groupOf: () => options.group,
+      hasOpenRuns: (actor) => this.messaging?.outbox.runs.hasOpen(actor) === true,
+      overloadOf: (definition) => this.messaging?.outbox.overloadOf(definition),
+      quarantineOf: (call) => gate.quarantineOf(call),
+    }
     this.messaging = usesMessaging(definitions)
       ? new StateMachineMessaging(options, {
           actors,
           cursor,
           voter,
           gate,
+          facts,
           semantics: () => this.#semantics,
           activeBuild: () => this.cutover.activeDigest,
         })
@@ -145,6 +154,7 @@ export class PartitionState {
       sessions,
       gate,
       split,
+      facts,
       outbox,
       observer,
       stopwatch,

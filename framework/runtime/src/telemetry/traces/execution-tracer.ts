@@ -6,7 +6,7 @@ import {
   isSampled,
   type TracedCommand,
 } from "@lockstep/actor"
-import { ActorError, type ClientId, digest } from "@lockstep/core"
+import { ActorError, type ClientId, decodeOutcomes, digest, isSuccessOutcome } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import {
   type Attributes,
@@ -27,8 +27,10 @@ import {
 import {
   exemptSpanFromDeterminismGuard,
   exemptTracerFromDeterminismGuard,
+  parentOf,
   runInCommandContext,
 } from "./in-commands.ts"
+import { errorTypeOf } from "../call-attributes.ts"
 import { ATTRIBUTES, INSTRUMENTATION_SCOPE, MESSAGING_SYSTEM, SPANS } from "../names.ts"
 import { locationAttributes, messagingDestinationOf, type ReplicaLocation } from "../replica-location.ts"
 import { type AttemptEnding, type EffectRequest, summarizeError } from "../../effects/effect-runner.ts"
@@ -84,6 +86,29 @@ export class ExecutionTracer {
     if (!isSampled(sent)) return this.#unsampled(message ? handlerTraceOf(sent, message) : sent)
     const started = this.#start(command)
     return started === undefined ? UNTRACED : new RunningCommand(started, command)
+  }
+
+  /** Starts the span of a call that a transaction makes. Returns undefined unless the transaction has a span. */
+  beginCall({ type, member, key }: CommandIdentity, caller: CommandTrace): CommandTrace | undefined {
+    const parent = caller.context === ROOT_CONTEXT ? undefined : parentOf(undefined)
+    if (parent === undefined) return undefined
+    const attributes = this.#options.traceKeys ? { [ATTRIBUTES.actorKey]: key } : {}
+    const span = trace
+      .getTracer(INSTRUMENTATION_SCOPE)
+      .startSpan(SPANS.apply(type, member), { attributes }, parent)
+    const inside = trace.setSpan(parent, exemptSpanFromDeterminismGuard(span))
+    return {
+      context: inside,
+      span: undefined,
+      run: (call) => runInCommandContext(inside, call),
+      fail: (thrown) => markException([span], thrown),
+      end(encoded) {
+        const [outcome] = isSuccessOutcome(encoded) ? [] : decodeOutcomes(encoded, 1)
+        const errorType = outcome && errorTypeOf(outcome)
+        if (errorType !== undefined) span.setAttribute(ATTRIBUTES.errorType, errorType)
+        span.end()
+      },
+    }
   }
 
   beginEffect({ id, attempt, name, origin }: EffectRequest): RunSpan {
@@ -221,14 +246,7 @@ class RunningCommand implements CommandTrace {
   }
 
   fail(thrown: Parameters<CommandTrace["fail"]>[0]): void {
-    const { name, message, stack } = thrown
-    // User code can put any value into an error's message.
-    const exception = { name, ...hideSecrets({ message: typeof message === "string" ? message : "", stack }) }
-    this.#apply.recordException(exception)
-    for (const span of [this.#apply, this.#process]) {
-      span.setAttribute(ATTRIBUTES.errorType, exception.name)
-      span.setStatus({ code: SpanStatusCode.ERROR, message: exception.message })
-    }
+    markException([this.#apply, this.#process], thrown)
   }
 
   end(outcome: Uint8Array): void {
@@ -237,6 +255,18 @@ class RunningCommand implements CommandTrace {
     if (this.#message !== undefined) markFailedHandler(this.#process, this.#message, outcome)
     this.#process.end()
     this.#endCause?.()
+  }
+}
+
+/** Records the exception in the first span, and marks all of them as failed. */
+function markException(spans: ReadonlyArray<Span>, thrown: Parameters<CommandTrace["fail"]>[0]): void {
+  const { name, message, stack } = thrown
+  // User code can put any value into an error's message.
+  const exception = { name, ...hideSecrets({ message: typeof message === "string" ? message : "", stack }) }
+  spans[0]?.recordException(exception)
+  for (const span of spans) {
+    span.setAttribute(ATTRIBUTES.errorType, exception.name)
+    span.setStatus({ code: SpanStatusCode.ERROR, message: exception.message })
   }
 }
 

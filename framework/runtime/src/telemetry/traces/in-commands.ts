@@ -159,7 +159,7 @@ function quietly(silent: unknown): GuardExemptCallHandler {
  * The preferred parent is `given`, which defaults to the active context. If that context has no valid span,
  * the function returns the running command's context instead.
  */
-function parentOf(given: Context | undefined): Context | undefined {
+export function parentOf(given: Context | undefined): Context | undefined {
   if (commandContext === undefined) return undefined
   const parent = given ?? context.active()
   const above = trace.getSpanContext(parent)
