@@ -274,7 +274,7 @@ export class Transaction {
     if (span === undefined) run()
     else {
       span.run(run)
-      outlet.report(() => span?.end(writer.view()))
+      outlet.report(() => span?.end(this.#failure?.outcome ?? writer.view()))
     }
     return writer.view()
   }

@@ -24,10 +24,22 @@ const checkpoints = lockstep.erasureCoded({ data: 2, parity: 1 })
 const mode = lockstep.stateMachine({ faults: 1, faultModel: "byzantine", checkpoints })
 lockstep.Replicated({ name: "office/Memo", version: 1, group: "coded", mode })(Memo)
 actors.push(Memo)
+class Checkout {
+  fill(keys, context) { for (const key of keys) context.call(Cart, key).add("tea", key === "c7" ? 100 : 0) }
+  total(keys, context) { return keys.reduce((sum, key) => sum + context.call(Cart, key).add("nothing", 0), 0) }
+}
+for (const name of ["fill", "total"])
+  lockstep.Command({ transaction: "group" })(Checkout.prototype, name, Object.getOwnPropertyDescriptor(Checkout.prototype, name))
+lockstep.Replicated({ name: "Checkout", version: 1, mode: lockstep.stateMachine({ faults: 1, faultModel: "byzantine" }) })(Checkout)
+actors.push(Checkout)
 `
 
 let bank: Deployed
-let actors: readonly [ActorClass & (new () => Cart), ActorClass & (new () => { write(text: string): void })]
+let actors: readonly [
+  ActorClass & (new () => Cart),
+  ActorClass & (new () => { write(text: string): void }),
+  ActorClass & (new () => Record<"fill" | "total", (keys: Array<string>) => unknown>),
+]
 
 const loginAs = (holder: string) => ({
   ...operatorConnectionOptionsOf(readManifest(bank.project.path("lockstep.yaml"))),
@@ -117,6 +129,16 @@ describe("lockstep inspect, in a signed project", { timeout: 300_000 }, () => {
       code: 5,
       stdout: expect.stringContaining("  totalCents\n    r0, r1: 119\n    r2: 121\n"),
     })
+    // Of a transaction's callees, the report shows only the one whose state differs.
+    const [checkout, keys] = [shop.actor(actors[2], "a"), Array.from({ length: 500 }, (_, i) => `c${i}`)]
+    await checkout.fill(keys)
+    expect(await checkout.total(keys)).toBe(119)
+    await expect.poll(() => evidenceFiles().filter((file) => !file.endsWith(".new")), POLL).toHaveLength(6)
+    const latest = await bank.succeed("inspect", "--dissents", "--last", "1")
+    expect(latest.match(/State of .*/g)).toEqual(['State of Checkout("a")', 'State of Cart("c7")'])
+    expect(latest).toMatch(
+      /totalCents\n +r0, r1: 119\n +r2: 121\n.*The copies differ for 1 of 500 callees\./s,
+    )
     // The compaction's checkpoint reveals r2, whose fault remains. The command must not hide that it keeps data.
     expect(await bank.project.run("compact", "--group", "bank", "--timeout", "10")).toMatchObject({
       code: 4,

@@ -21,6 +21,7 @@ import type { Deployment } from "../src/deployment/deployment.ts"
 import { checkLeavingClasses } from "../src/upgrade/moved-classes.ts"
 import { replayOpenRuns } from "../src/upgrade/open-runs.ts"
 import { type GroupUpgrade, knownClassesOf } from "../src/upgrade/plan.ts"
+import { checkClassChanges } from "../src/upgrade/shapes.ts"
 import { describeOverrides } from "../src/upgrade/overrides.ts"
 
 const mode = stateMachine({ faults: 0, faultModel: "crash" })
@@ -153,4 +154,18 @@ it("lists the overrides that inherit options, unless all replicas already let th
   for (const report of earlier) Reflect.deleteProperty(report, "inheritsOptions")
   expect(describeOverrides([Guarded], earlier)).toContain('Till.open inherits allow: ["office"], args\n')
   expect(describeOverrides([Guarded], replicas) ?? describeOverrides([Till], earlier)).toBeUndefined()
+})
+
+it("a transaction is refused if its scope does not fit the running group, whatever the manifest says", async () => {
+  @Replicated({ ...SETTINGS, name: "Teller" })
+  class Teller {
+    @Command({ transaction: "group" })
+    book(): void {}
+  }
+  const [project, group] = [[Till, Order, Teller], await upgradeTo(Till, Order, Teller)]
+  await checkClassChanges(group, { old: undefined, project })
+  const before = { ...group.before, rosters: [...group.before.rosters, ...group.before.rosters] }
+  await expect(checkClassChanges({ ...group, before }, { old: undefined, project })).rejects.toThrow(
+    'this build has Teller.book, but a "group" transaction needs a group with one partition, and this one has 2. Nothing was changed.',
+  )
 })

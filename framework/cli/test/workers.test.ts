@@ -148,3 +148,15 @@ describe("the Compose rollout of a placed group", () => {
     expect([status, stdout.match(/apply|--remove-orphans|HUP/g)?.join(" ") ?? ""]).toEqual([code, actions])
   })
 })
+
+it("a manifest's partitions must fit the scopes of transactions", () => {
+  @Replicated({ name: "Shop", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
+  class Shop {
+    @Query({ transaction: "tag" })
+    audit(): void {}
+  }
+  expect(() => load({ partitions: 4 }, [Shop])).toThrow(
+    /group bank has 4 partitions and hosts Shop\.audit.*tags: true/,
+  )
+  expect(load({ partitions: 4, tags: true }, [Shop]).partitions).toBe(4)
+})

@@ -3,6 +3,7 @@ import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { DEFAULT_MESSAGING_LIMITS, type Delivery, TransactionalOutbox } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import type { DeliveryResult } from "../../src/outbox/outbox.ts"
+import { stablePartOf } from "../../src/outbox/stable-id.ts"
 
 const MIB = 1024 * 1024
 const [OWN, FAR] = [GroupName("own"), GroupName("far")]
@@ -73,6 +74,10 @@ class Rig {
 function sends(count: number, type: string, fields: Partial<SendAction> = {}): ReadonlyArray<SendAction> {
   const send = { group: OWN, type, key: "a", member: "run", args: Buffer.alloc(4), timer: undefined }
   return Array.from({ length: count }, () => ({ _tag: "Send", ...send, ...fields }))
+}
+
+function called(actions: ReadonlyArray<Action>): Action {
+  return { _tag: "Called", type: "Callee", key: "a", actions }
 }
 
 const LARGE = { args: Buffer.alloc(1000) }
@@ -149,13 +154,22 @@ describe("a message that waits for long", () => {
   })
 })
 
+it("equal messages of a transaction's calls get different stable ids", () => {
+  const [rig, ids] = [new Rig(), new Set<string>()]
+  rig.handlers["Payer"] = () => [...sends(1, "Mail"), called(sends(1, "Mail")), called(sends(1, "Mail"))]
+  rig.handlers["Mail"] = (delivery) => (ids.add(stablePartOf(delivery)), [])
+  rig.command("Payer", sends(1, "Payer"))
+  expect([...ids].map(({ length }) => length)).toEqual([24, 24, 24])
+})
+
 describe("handlers that multiply", () => {
   it.each([
-    ["messages", {}],
-    ["timers in the past", once(0)],
-  ])("their %s end in a bounded number of dead letters", (_name, fields) => {
+    ["messages", sends(3, "Member")],
+    ["timers in the past", sends(3, "Member", once(0))],
+    ["callees' messages", [called(sends(1, "Member")), called([called(sends(2, "Member"))])]],
+  ])("their %s end in a bounded number of dead letters", (_name, actions) => {
     const rig = new Rig()
-    rig.handlers["Member"] = () => sends(3, "Member", fields)
+    rig.handlers["Member"] = () => actions
     rig.command("Member", sends(1, "Member"))
     let bytesMax = 0
     for (let i = 0; i < 40; i++) {

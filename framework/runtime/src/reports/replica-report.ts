@@ -93,7 +93,7 @@ export interface ReplicaReport {
   readonly splits?: true
   /** The reason that the replica cannot divide its partitions, as the predicate of a sentence. Absent if it can. */
   readonly splitObstacle?: { readonly problem: string; readonly remedy: string }
-  /** Likewise, the reason that applies unless the group has tags. They may have been turned on since the replica started. */
+  /** A `splitObstacle` that applies only while the group has no tags. Absent before 0.3.0. */
   readonly untaggedSplitObstacle?: ReplicaReport["splitObstacle"]
   /** The callers of earlier versions of Lockstep that the replica has answered in the last five minutes. Absent if none. */
   readonly oldCallers?: ReadonlyArray<string>
