@@ -152,7 +152,7 @@ describe.each([
   const teller = () => client.actor(Teller, "a")
 
   it("keeps its callees' timers and events only if it succeeds, each under its own sender", async () => {
-    const events = await client.events(Account)
+    const events = client.events(Account, { after: "oldest" })
     const order = client.actor(Order, "a")
     await expect(order.pay("ada", "bob", 500)).rejects.toMatchObject({ code: "Overdrawn", tookEffect: "no" })
     expect(await order.pay("ada", "bob", 30)).toEqual([130, 70])
@@ -315,7 +315,7 @@ describe("a scope that does not fit", () => {
     const { servers } = own
     await using client = await connect({ servers })
     const passAll = () =>
-      Promise.all([..."abcdef"].map((tag) => client.actor(Pot, `{${tag}}x`).pass(`{${tag}}y`)))
+      Promise.all("abcdef".split("").map((tag) => client.actor(Pot, `{${tag}}x`).pass(`{${tag}}y`)))
     await passAll()
     await expect(splitGroup({ servers, partitions: 2 })).rejects.toThrow(/hosts Pot\.pass.*tags: true/)
     await createGroup({ servers, replicas: ["r0", "r1", "r2"], ...logs, tags: true })

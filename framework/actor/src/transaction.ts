@@ -14,6 +14,7 @@ import {
   isSuccessOutcome,
   isSuccessOutcomeAtOffset,
   type Outcome,
+  ownWork,
   readerOf,
   requireFreeStack,
   stuckRefusalFor,
@@ -24,10 +25,13 @@ import {
 import { type CallingMethod, isDeleting, type NestedCall, NO_ACTIONS } from "./action-context.ts"
 import { ActorPages, type PageRows, treesOf, WriteBudget } from "./actor-pages.ts"
 import { type Admission, Refusal } from "./admission.ts"
+import { readArguments } from "./argument-bytes.ts"
 import { decodeResultAtReplica, encodeArgumentsAtReplica } from "./arguments.ts"
-import type { ResolvedMethod } from "./call-runner.ts"
+import type { ActorKeyAndArguments } from "./call.ts"
+import type { CallRunner, ResolvedMethod } from "./call-runner.ts"
 import { checkActorKey } from "./client.ts"
 import { commandIdentityOf, type CommandPosition, idOf, seedOf } from "./context.ts"
+import { determinismGuard } from "./guard.ts"
 import { argumentsOf } from "./idempotency.ts"
 import type { ActorMethodInvoker } from "./invoker.ts"
 import { checkKeptState, undoneDetailOf } from "./kept-state.ts"
@@ -50,8 +54,8 @@ export interface TransactionHost {
   readonly admission: Admission
   readonly invoker: ActorMethodInvoker
   readonly pages: PageRows
-  /** Whether a query that changes its actor is refused. If not, the change is lost. */
-  readonly checksQueries: boolean
+  /** Set if determinism is checked. A query that changes its actor is then refused. Otherwise the change is lost. */
+  readonly beginCheck: CallRunner["beginCheck"] | undefined
   find(type: string, member: string, message: ReceivedMessage): ResolvedMethod | string
   /** Returns undefined if the actor does not exist. Throws Malformed if its row is damaged. */
   peek(target: ResolvedMethod, key: string, position: CommandPosition): ActorDecodedFromRow | undefined
@@ -69,11 +73,47 @@ export interface Draft {
   readonly stored: ActorDecodedFromRow | undefined
 }
 
+/** An admitted call of a method with the option `transaction`. */
+interface OutermostCall {
+  readonly target: ResolvedMethod
+  readonly actor: object
+  readonly command: ActorKeyAndArguments
+  readonly args: Array<unknown>
+  readonly position: CommandPosition
+}
+
 /**
- * One run of a method that calls other actors. Each call runs on a copy of its actor, so a rollback only forgets
- * drafts. See docs/internals/decisions/0047-a-transaction-runs-on-drafts.md.
+ * Runs a transaction, and writes its outcome. Returns its changes if it has succeeded. Throws Malformed for a damaged
+ * row. See docs/internals/decisions/0047-a-transaction-runs-on-drafts.md.
  */
-export class Transaction {
+export function runTransaction(
+  host: TransactionHost,
+  writer: ByteWriter,
+  { target, actor, command, args, position }: OutermostCall,
+): Pick<Transaction, "drafts" | "actions"> | undefined {
+  const [start, check, first] = [writer.length, host.beginCheck?.(target), new Transaction(host, position)]
+  if (!first.run(writer, target, command.key, actor, args)) return undefined
+  if (check === undefined) return first
+  const outcome = Buffer.from(writer.view().subarray(start))
+  const difference = check(() => {
+    const second = new Transaction(host, { ...position, observer: undefined })
+    const again = argumentsOf(readArguments(target.member, readerOf(command)) as Array<unknown>) // as the first time
+    host.admission.validate(target, again)
+    writer.truncate(start)
+    ownWork.repeats++
+    determinismGuard.silently(() => second.run(writer, target, command.key, actor, again))
+    return outcome.equals(writer.view().subarray(start))
+      ? first.differenceFrom(second)
+      : "gave different results"
+  })
+  if (difference === undefined) return first
+  writer.truncate(start)
+  writeRefusedOutcome(writer, "Nondeterminism", difference)
+  return undefined
+}
+
+/** One run of a transaction. Each call runs on a copy of its actor, so a rollback only forgets drafts. */
+class Transaction {
   /** In the order in which their commands have ended. The outermost command's is the last. */
   readonly drafts: Array<Draft> = []
   /** The actions of the outermost method, which contain those of its callees. */
@@ -95,12 +135,17 @@ export class Transaction {
     this.#facts = position.facts ?? LONE_PARTITION
   }
 
-  /** Runs an admitted call, and writes its outcome. Returns true on success. Throws Malformed for a damaged row. */
+  /** Writes the outcome, and returns true on success. */
   run(writer: ByteWriter, target: ResolvedMethod, key: string, actor: object, args: Array<unknown>): boolean {
     const [{ invoker }, position, start] = [this.#host, this.#position, writer.length]
     const frame = { target, key, caller: undefined, depth: 0, invoker }
     const draft = { target, key, actor, stored: undefined }
-    this.actions = this.#invoke(writer, frame, draft, args, { ...position })
+    ownWork.isInTransaction = true
+    try {
+      this.actions = this.#invoke(writer, frame, draft, args, { ...position })
+    } finally {
+      ownWork.isInTransaction = false
+    }
     const failure = this.#failure
     if (failure === undefined) return isSuccessOutcomeAtOffset(writer, start)
     invoker.discardInner()
@@ -151,7 +196,7 @@ export class Transaction {
     const pages = definition.hasTables
       ? new ActorPages(this.#host.pages, definition.type, key, treesOf(copy), this.#writes)
       : undefined
-    const isCompared = member.kind === "query" && this.#host.checksQueries
+    const isCompared = member.kind === "query" && this.#host.beginCheck !== undefined
     const before = isCompared ? encodedStateOf(copy, member.form) : undefined
     const resident = new ResidentActor(target.residents, key, copy)
     position.transaction = { totals: this.#totals, call: (call) => this.#call(frame, call) }

@@ -74,16 +74,14 @@ function failureOf(violation: Nondeterminism, result: unknown): UserCodeFailure 
 
 /**
  * Runs the framework's part of a call that user code makes, which may enter other user code. The caller's site and
- * guard come back even after a stack overflow. All the work counts against the caller's limits.
+ * guard come back even after a stack overflow.
  */
 export function beneathUserCode<Result>(work: () => Result): Result {
-  const [{ site }, { isCharged }] = [shared, ownWork]
-  ownWork.isCharged = true
+  const { site } = shared
   try {
     return determinismGuard.nested(work)
   } finally {
     shared.site = site
-    ownWork.isCharged = isCharged
   }
 }
 
@@ -91,7 +89,7 @@ export function beneathUserCode<Result>(work: () => Result): Result {
 export function abandonUserCode(): void {
   shared.site = undefined
   ownWork.isRunning = false
-  ownWork.isCharged = false
+  ownWork.isInTransaction = false
   determinismGuard.abandon()
 }
 

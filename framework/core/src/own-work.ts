@@ -5,8 +5,8 @@
  */
 export const ownWork = {
   isRunning: false,
-  /** True while a transaction's callee runs. Own work would renew the limits for each of its calls, so none counts. */
-  isCharged: false,
+  /** True while own work does not renew the limit of time, because all calls of a transaction share it. */
+  isInTransaction: false,
   /** Counts the changes between own work and other work. */
   switches: 0,
   /** Counts the earlier calls and steps that replays have begun. Each has its own limits, as it had the first time. */
@@ -15,7 +15,7 @@ export const ownWork = {
 
 /** User code must not be able to call this without end, because each call renews the limits. */
 export function asOwnWork<Result>(work: () => Result): Result {
-  return ownWork.isRunning || ownWork.isCharged ? work() : switched(work)
+  return ownWork.isRunning ? work() : switched(work)
 }
 
 /** Runs user code that own work may need: a value class, or the traps of a proxy. */

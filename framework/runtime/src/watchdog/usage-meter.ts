@@ -63,7 +63,7 @@ export class UsageMeter {
       Math.max(0, memoryBytesMax() - oldBytes) / 2,
     )
     this.#stretch = new Growth(oldBytes + youngBytes, this.#limits)
-    this.#stretchMs = 0
+    if (hasRepeated || !ownWork.isInTransaction) this.#stretchMs = 0
     this.#ownMs = hasRepeated ? 0 : this.#ownMs + now.cpuMs - last.cpuMs
     return this.#ownMs > cpuMsMax + heapBytes * OWN_MS_PER_HEAP_BYTE ? "time" : undefined
   }
