@@ -1,4 +1,7 @@
+import { readFileSync } from "node:fs"
+import { join } from "node:path"
 import { describe, expect, it } from "vitest"
+import { root } from "../source.ts"
 import { run } from "./sample.ts"
 
 describe("sample", () => {
@@ -6,18 +9,14 @@ describe("sample", () => {
     expect(await run("01-counter")).toEqual({ code: 0, out: "1 2 3\n", errors: "" })
   })
 
-  it("02-bank conserves money and rejects invalid arguments", async () => {
+  it("02-bank prints what its README shows: refusals without a trace, a constant total and the liar", async () => {
     const { code, out, errors } = await run("02-bank")
     expect({ code, errors }).toEqual({ code: 0, errors: "" })
-    const [transfers = "", refusal = "", end] = out.split("\n")
-    const [, moved, refused] =
-      /^(\d+) transfers were made and (\d+) refused; the total is 4000 of 4000$/.exec(transfers) ?? []
-    expect(Number(moved) + Number(refused)).toBe(200)
-    expect(Number(refused)).toBeGreaterThan(0)
-    expect(refusal).toMatch(
-      /^refused: bank\/Branch\/deposit: argument 2: .* The command was not executed; correct the call\.$/,
-    )
-    expect(end).toBe("")
+    const readme = readFileSync(join(root, "samples/02-bank/README.md"), "utf8")
+    const [, shown = ""] = /```text\n(.*?)```/s.exec(readme) ?? []
+    // The amounts are random, and so is the number of refusals.
+    const counts = /[1-9]\d* concurrent transfers were made, and \d+ refused/
+    expect(out.replace(counts, "")).toBe(shown.replace(counts, ""))
   })
 
   it("03-departures keeps every board correct while one replica is faulty and another is killed", async () => {

@@ -1,20 +1,22 @@
 import { simulate } from "lockstep/testing"
 import { expect, it } from "vitest"
-import { Branch } from "../src/account.ts"
+import { Account, Email } from "../src/account.ts"
 
-it("keeps a branch's invariants while replicas crash, stall and return wrong results", () => {
+it("keeps the accounts' invariants while replicas crash, stall and return wrong results", () => {
   const owners = ["ada", "grace", "edsger"]
-  const { answered } = simulate(Branch, {
+  const { answered } = simulate(Account, {
     seeds: 50,
-    keys: ["main-street", "harbour"],
+    keys: owners,
+    classes: [Email],
     commands: [
-      (branch, random) => branch.deposit(random.pick(owners), BigInt(random.integer(1, 100))),
-      (branch, random) =>
-        branch.transfer(random.pick(owners), random.pick(owners), BigInt(random.integer(1, 100))),
-      (branch) => branch.total(),
+      (account, random) => account.open(`${random.pick(owners)}@example.com`, 100n),
+      (account, random) => account.transfer(random.pick(owners), BigInt(random.integer(1, 100))),
+      (account) => account.statement(3),
     ],
     invariants: {
-      "no balance is negative": (branch) => [...branch.balances.values()].every((balance) => balance >= 0n),
+      "the balance is not negative": ({ balance }) => balance >= 0n,
+      "the statement adds up to the balance": ({ lines, balance }) =>
+        lines.range({}).reduce((sum, [, { amount }]) => sum + amount, 0n) === balance,
     },
   })
   expect(answered).toBeGreaterThan(2500)
