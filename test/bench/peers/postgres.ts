@@ -101,9 +101,12 @@ async function startServer(command: string, dir: string, more: Settings) {
   return { ...server, port }
 }
 
+export type Isolation = "read committed" | "serializable"
+
 /** Opens a pool that keeps its connections. */
-export function openPool(port: number, connections: number): Pool {
+export function openPool(port: number, connections: number, isolation: Isolation = "read committed"): Pool {
   const login = { host: "127.0.0.1", port, user: "bench", password: "", database: "postgres" }
-  const pool = new Pool({ ...login, max: connections, min: connections, idleTimeoutMillis: 0 })
+  const options = `-c default_transaction_isolation=${isolation.replace(" ", "\\ ")}`
+  const pool = new Pool({ ...login, options, max: connections, min: connections, idleTimeoutMillis: 0 })
   return pool.on("error", () => undefined) // idle connections fail when the server stops
 }

@@ -52,7 +52,7 @@ export class Customer {
   }
 
   amalgamate(to: string, context: ActorContext): number {
-    context.send(Customer, to).depositChecking(this.savings + this.checking)
+    context.call(Customer, to).depositChecking(this.savings + this.checking)
     this.savings = this.checking = 0
     return 0
   }
@@ -60,7 +60,7 @@ export class Customer {
   sendPayment(to: string, cents: number, context: ActorContext): number {
     if (this.checking < cents) return 0
     this.checking -= cents
-    context.send(Customer, to).depositChecking(cents)
+    context.call(Customer, to).depositChecking(cents)
     return 0
   }
 }
@@ -81,13 +81,18 @@ export class Counter {
 }
 
 export const QUERIES: ReadonlySet<string> = new Set(["read", "balance"])
+const TRANSACTIONS: ReadonlySet<string> = new Set(["amalgamate", "sendPayment"])
 
 /** Decorates a class, and returns it. */
 export function replicate(type: new () => object): new () => object {
   for (const [name, method] of Object.entries(Object.getOwnPropertyDescriptors(type.prototype)))
-    if (name !== "constructor")
-      Reflect.apply(QUERIES.has(name) ? Query() : Command(), undefined, [type.prototype, name, method])
+    if (name !== "constructor") Reflect.apply(decoratorOf(name), undefined, [type.prototype, name, method])
   const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
-  Replicated({ name: type.name, version: 1, mode, ...(type === Customer && { messaging: true }) })(type)
+  Replicated({ name: type.name, version: 1, mode })(type)
   return type
+}
+
+function decoratorOf(name: string) {
+  if (QUERIES.has(name)) return Query()
+  return TRANSACTIONS.has(name) ? Command({ transaction: "group" }) : Command()
 }

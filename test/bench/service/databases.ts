@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs"
 import { transformSync } from "rolldown/utils"
 import { type DeployedGroup, startDeployedGroup } from "../deployed-group.ts"
-import { openPool, startPostgresServers } from "../peers/postgres.ts"
+import { type Isolation, openPool, startPostgresServers } from "../peers/postgres.ts"
 import { startRestateService } from "../peers/restate.ts"
 import { SCHEMA } from "./sql.ts"
 import type { Backend } from "./web-server.ts"
@@ -33,20 +33,41 @@ export const DATABASES: Readonly<Record<string, (type: string, folder: string) =
     }
   },
 
-  async PostgreSQL(_, folder) {
-    const settings = { shared_buffers: "256MB", max_wal_size: "4GB", checkpoint_timeout: "30min" }
+  async PostgreSQL(type, folder) {
+    const settings = {
+      shared_buffers: "256MB",
+      max_wal_size: "4GB",
+      checkpoint_timeout: "30min",
+      max_connections: 128,
+      log_min_messages: "fatal", // A log line for each conflict would slow the server.
+    }
     const servers = await startPostgresServers(folder, { standbys: 1, settings })
     const { port, pids, version } = servers
     const pool = openPool(port, 1)
     await pool.query(SCHEMA)
     await pool.end()
+    const poolOf = (connections: number, isolation: Isolation): Backend => ({
+      _tag: "Postgres",
+      port,
+      connections,
+      isolation,
+    })
     return {
       ...servers,
       about: `${version}, a synchronous standby, no TLS, all data in shared buffers; one prepared statement per request`,
-      backends: {
-        "PostgreSQL, pool of 16": { _tag: "Postgres", port, connections: 16 },
-        "PostgreSQL, pool of 64": { _tag: "Postgres", port, connections: 64 },
-      },
+      backends:
+        type === "Customer"
+          ? {
+              // Fewer connections cause fewer conflicts.
+              "PostgreSQL, pool of 4": poolOf(4, "serializable"),
+              "PostgreSQL, pool of 16": poolOf(16, "serializable"),
+              "PostgreSQL, pool of 64": poolOf(64, "serializable"),
+              "READ COMMITTED, pool of 16": poolOf(16, "read committed"),
+            }
+          : {
+              "PostgreSQL, pool of 16": poolOf(16, "read committed"),
+              "PostgreSQL, pool of 64": poolOf(64, "read committed"),
+            },
       pids: { execution: pids.slice(0, 1), storage: pids.slice(1) },
     }
   },

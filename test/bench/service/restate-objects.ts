@@ -18,11 +18,11 @@ function objectOf(type: new () => object): object {
   return restate.object({ name: type.name, handlers: Object.fromEntries(handlers) })
 }
 
-/** The part of an actor's context that the classes use. */
+/** Restate has no transaction over two objects, and calls between them could deadlock. So a call becomes a message. */
 function senderOf(context: Context): object {
   const call = { service: "Customer", method: "depositChecking", inputSerde: restate.serde.json }
   return {
-    send: (_: unknown, key: string) => ({
+    call: (_: unknown, key: string) => ({
       depositChecking: (cents: number) => context.genericSend({ ...call, key, parameter: [cents] }),
     }),
   }

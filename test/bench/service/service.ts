@@ -55,12 +55,16 @@ export async function measureService(suite: Suite, scale: Scale): Promise<Table>
       rounds: `${schedule.rounds} per workload, interleaved, ${count(schedule.forMs)} ms each`,
     },
     columns: columnsOf(
-      PEERS.map((peer) => ({ title: `× ${peer}`, figure: `ratioTo${peer}`, format: ratio })),
+      [
+        ...PEERS.map((peer) => ({ title: `× ${peer}`, figure: `ratioTo${peer}`, format: ratio })),
+        { title: "retries", figure: "retriesPerRequest", format: ratio },
+      ],
       ["web", "execution", "storage"],
     ),
     rows,
     notes: [
-      "Medians of rounds (spread). × compares rates, round by round. For PostgreSQL it uses the faster pool.",
+      "Medians of rounds (spread). × compares rates, round by round. For PostgreSQL it uses the fastest pool.",
+      "Retries: serialization failures and deadlocks per request. The web server repeats such a transaction at once.",
       "The last four columns are processor time per request. Execution: all replicas, the primary, or Restate's service.",
       "Storage: all log servers, the standby, or Restate's server.",
     ],
@@ -80,6 +84,7 @@ async function startService(suite: Suite, database: Database, stack: AsyncDispos
       const server = stack.use(new ModuleProcess<typeof WebServer>("web-server.ts"))
       return {
         name,
+        server,
         pids: { web: [server.pid], ...database.pids },
         port: await server.call("listen", backend),
       }
@@ -90,11 +95,16 @@ async function startService(suite: Suite, database: Database, stack: AsyncDispos
   const audit = suite.audit()
   return {
     sidesOf: (next) =>
-      servers.map(({ name, pids, port }) => {
+      servers.map(({ name, server, pids, port }) => {
         const post = { port, pathOf: () => "/", body: () => JSON.stringify(next()), onBody: audit.onBody }
-        return { name, pids, run: (forMs) => sendLoad(post, { connections: CONNECTIONS, forMs }) }
+        const run: Side["run"] = async (forMs) => {
+          const burst = await sendLoad(post, { connections: CONNECTIONS, forMs })
+          const retries = await server.call("takeRetries", undefined)
+          return { ...burst, retriesPerRequest: retries / burst.requests }
+        }
+        return { name, pids, run }
       }),
-    // Messages may still be on their way during the first check.
+    // Restate's messages may still be on their way during the first check.
     check: () => audit.check(store).catch(() => audit.check(store)),
   }
 }

@@ -6,6 +6,8 @@ import type { Operation, Suite, SuiteAudit } from "./suite.ts"
 
 /** The initial balance of each of a customer's two accounts. */
 const OPENING_CENTS = 3_000_000
+/** The customers of the second workload. They are extra ones, because Amalgamate empties accounts. */
+const CONTENDED = 10
 
 /** SmallBank. `balance` returns both balances. Other transactions return the cents that the bank has gained. */
 export function smallBank(scale: Scale): Suite {
@@ -23,6 +25,12 @@ export function smallBank(scale: Scale): Suite {
     if (percent < 75) return ["writeCheck", key, 500]
     return ["sendPayment", key, customer(key), 500]
   }
+  const contended = (): Operation => {
+    const payer = randomInt(CONTENDED)
+    const payee = (payer + randomInt(1, CONTENDED)) % CONTENDED
+    return ["sendPayment", String(customers + payer), String(customers + payee), 500]
+  }
+  const records = customers + CONTENDED
   return {
     title: "SmallBank behind node:http",
     settings: {
@@ -31,17 +39,22 @@ export function smallBank(scale: Scale): Suite {
       customers: `${count(customers)}; 90 % of the choices fall on ${count(hot)} of them`,
       "mix and amounts":
         "those of H-Store and OLTP-Bench: SendPayment 25 %, the paper's five transactions 15 % each",
+      "ten accounts": "only SendPayment, between ten more customers, whose balances cover the payments",
       deviations:
         "one record per customer instead of three tables; equal opening balances; a declined payment counts as served",
       "two customers":
-        "PostgreSQL uses a transaction; Lockstep and Restate debit, and credit by an exactly-once message, without isolation",
+        "Lockstep and PostgreSQL use a transaction; Restate debits, and credits by an exactly-once message, without isolation",
+      isolation:
+        "Lockstep is strictly serializable, except for eventual reads; PostgreSQL runs at SERIALIZABLE",
+      "READ COMMITTED":
+        "the same PostgreSQL and statements, whose row locks suffice for these transactions; no × refers to it",
       "checked at the end": "the balances add up to the opening balances and the acknowledged changes",
     },
     type: "Customer",
-    records: customers,
+    records,
     insert: (index) => ["open", String(index), OPENING_CENTS],
-    workloads: { SmallBank: next },
-    audit: () => auditMoney(customers),
+    workloads: { SmallBank: next, "Ten accounts": contended },
+    audit: () => auditMoney(records),
   }
 }
 

@@ -1,16 +1,31 @@
-import type { Pool } from "pg"
+import { DatabaseError, type Pool } from "pg"
 import type { Store } from "./suite.ts"
 import { FIELDS } from "./ycsb.ts"
 
-/** Executes each operation as one prepared statement, in one round trip. */
-export function sqlStore(pool: Pool): Store {
+/** Executes each operation as one prepared statement, in one round trip. Retries it after a conflict. */
+export function sqlStore(pool: Pool, onRetry: () => void): Store {
   return async ([operation, key, ...args]) => {
     const name = operation === "update" ? `field${String(args.shift())}` : operation
     const query = { name, text: STATEMENTS[name] ?? "", values: [key, ...args.flat()] }
-    const [row] = (await pool.query({ ...query, rowMode: "array" })).rows
-    return row?.length === 1 ? row[0] : row
+    // `pool.query` would close its connection after each conflict.
+    const connection = await pool.connect()
+    try {
+      for (;;)
+        try {
+          const [row] = (await connection.query({ ...query, rowMode: "array" })).rows
+          return row?.length === 1 ? row[0] : row
+        } catch (cause) {
+          if (!(cause instanceof DatabaseError && CONFLICTS.has(cause.code))) throw cause
+          onRetry()
+        }
+    } finally {
+      connection.release()
+    }
   }
 }
+
+/** The SQLSTATE codes of a serialization failure and of a deadlock. */
+const CONFLICTS: ReadonlySet<string | undefined> = new Set(["40001", "40P01"])
 
 const COLUMNS = Array.from({ length: FIELDS }, (_, i) => `field${i}`)
 

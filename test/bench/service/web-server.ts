@@ -2,6 +2,7 @@ import { once } from "node:events"
 import { createServer } from "node:http"
 import type { AddressInfo } from "node:net"
 import type { ActorOptions, ConnectOptions } from "lockstep"
+import type { Isolation } from "../peers/postgres.ts"
 import type { Store } from "./suite.ts"
 
 /** The database behind a web server. */
@@ -12,7 +13,12 @@ export type Backend =
       readonly caller: ConnectOptions
       readonly options: ActorOptions
     }
-  | { readonly _tag: "Postgres"; readonly port: number; readonly connections: number }
+  | {
+      readonly _tag: "Postgres"
+      readonly port: number
+      readonly connections: number
+      readonly isolation: Isolation
+    }
   | { readonly _tag: "Restate"; readonly port: number; readonly type: string }
   | { readonly _tag: "Memory"; readonly type: string }
 
@@ -34,6 +40,15 @@ export async function listen(backend: Backend): Promise<number> {
   return (server.address() as AddressInfo).port // a TCP server
 }
 
+let retries = 0
+
+/** Returns the number of transactions that were retried since the last call. */
+export async function takeRetries(): Promise<number> {
+  const taken = retries
+  retries = 0
+  return taken
+}
+
 /** Loads only this backend's driver. */
 async function storeOf(backend: Backend): Promise<Store> {
   switch (backend._tag) {
@@ -45,7 +60,7 @@ async function storeOf(backend: Backend): Promise<Store> {
     case "Postgres": {
       const { openPool } = await import("../peers/postgres.ts")
       const { sqlStore } = await import("./sql.ts")
-      return sqlStore(openPool(backend.port, backend.connections))
+      return sqlStore(openPool(backend.port, backend.connections, backend.isolation), () => retries++)
     }
     case "Restate": {
       const { openIngress } = await import("../peers/restate.ts")
@@ -56,7 +71,7 @@ async function storeOf(backend: Backend): Promise<Store> {
       const type = Reflect.get(await import("./classes.ts"), backend.type)
       const objects = new Map()
       const objectOf = (key: string) => objects.get(key) ?? objects.set(key, new type()).get(key)
-      const context = { send: (_: unknown, key: string) => objectOf(key) }
+      const context = { call: (_: unknown, key: string) => objectOf(key) }
       return async ([name, key, ...args]) => objectOf(key)[name](...args, context)
     }
   }
