@@ -35,6 +35,7 @@ Runs the protocols in simulated worlds, one per seed, and reports the rules that
   --stuck-calls        calls never end, and voters time out wrongly (state-machine, new-builds, splits)
   --unmounted          replicas start on empty folders, and get their disks back (the first four modes)
   --tables             the classes have tables (state-machine, primary-backup, new-builds, service, both splits)
+  --transactions       the classes have transactions (state-machine, new-builds, service, splits)
   --history FILE       write the calls as JSON lines (docs/reference/history-format.md)
   --traces FILE        write each world's trace hash; a pure refactoring changes none of them
   --workers N          number of threads (default: one per core)
@@ -57,6 +58,7 @@ const { values: options } = commandLine(USAGE, {
     "stuck-calls": { type: "boolean", default: false },
     unmounted: { type: "boolean", default: false },
     tables: { type: "boolean", default: false },
+    transactions: { type: "boolean", default: false },
     history: { type: "string" },
     workers: { type: "string", default: String(availableParallelism()) },
     traces: { type: "string" },
@@ -77,6 +79,7 @@ const limits: ScenarioConstraints = {
   ...(options["stuck-calls"] && { stuckCalls: true }),
   ...(options.unmounted && { unmounted: true }),
   ...(options.tables && { tables: true }),
+  ...(options.transactions && { transactions: true }),
 }
 
 if (options.scenario !== undefined) replay(JSON.parse(readFileSync(options.scenario, "utf8")) as Scenario)

@@ -55,7 +55,7 @@ export function replays({ failed }: Done, { limits }: Job): ReadonlyArray<string
 /** Returns the command that runs one world. The world depends on the constraints as well as on the seed. */
 export function replayCommand(
   seed: number,
-  { mode, purpose, workload, rateLimited, stuckCalls, unmounted, tables }: Job["limits"],
+  { mode, purpose, workload, rateLimited, stuckCalls, unmounted, tables, transactions }: Job["limits"],
 ): string {
   const flags = [
     mode !== undefined && `--mode ${mode}`,
@@ -65,6 +65,7 @@ export function replayCommand(
     rateLimited === true && "--rate-limited",
     stuckCalls === true && "--stuck-calls",
     tables === true && "--tables",
+    transactions === true && "--transactions",
   ]
   return ["npm run simulate --", ...flags.filter(Boolean), `--seed ${seed}`].join(" ")
 }

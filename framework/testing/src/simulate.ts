@@ -10,7 +10,7 @@ import {
 } from "@lockstep/actor"
 import { bytesOf, decode, type ByteSlice } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
-import { classModel } from "./checkers/class-model.ts"
+import { classModel, partitionModel } from "./checkers/class-model.ts"
 import type { Operation } from "./checkers/history.ts"
 import { generateScenario, SIMULATED_MODES } from "./modes/index.ts"
 import { Random } from "./scheduler/random.ts"
@@ -22,6 +22,7 @@ import { ReplacedEffects, type SimulatedEffect } from "./workloads/replaced-effe
 import {
   definitionsOf,
   linearizabilityCheckerFor,
+  serializabilityCheckerFor,
   type HistoryChecker,
   type Workload,
   type WorkloadCall,
@@ -55,11 +56,12 @@ export interface SimulateOptions<
   readonly commands: ReadonlyArray<SimulatedCommand<Instance>>
   /** Keys of the actors to call. Fewer keys cause more contention. Default: `["a", "b", "c"]`. */
   readonly keys?: ReadonlyArray<string>
-  /** Named predicates that must hold for every actor after every command, including messages and timers. */
+  /** Named predicates that must hold for every actor after every command, including messages, timers and transactions. */
   readonly invariants?: Readonly<Record<string, (actor: Instance) => boolean>>
   /**
-   * The other classes that receive messages or the calls of workflows, each alone or as `{ actorClass, invariants }`. They run in the same
-   * partition and mode as the simulated class, whichever group and mode they declare.
+   * The other classes that receive messages, or the calls of transactions or workflows, each alone or as
+   * `{ actorClass, invariants }`. They run in the same partition and mode as the simulated class,
+   * whichever group and mode they declare.
    */
   readonly classes?: {
     readonly [Index in keyof Others]:
@@ -147,6 +149,10 @@ export class SimulationFailed extends Error {
  * Messages, timers and expiry run as in production, and the invariants must also hold after each handler. A
  * dead letter fails the simulation unless `allowedDeadLetters` lists its code.
  *
+ * With transactions, the calls must be strictly serializable: one order must explain the results of all actors. That
+ * check is skipped if a method reads the time, randomness or its caller. The invariants must hold for each callee when
+ * the transaction ends. A refused call, such as one to an actor that is running, fails the simulation.
+ *
  * Workflows run with the replacements in `effects`, and the clock jumps over their waits. A failed compensation, a
  * run that cannot be replayed and an error that is no ActorError fail the simulation.
  *
@@ -229,11 +235,13 @@ function modeConstraintsOf(workload: Workload): Pick<ScenarioConstraints, "mode"
     throw new TypeError(
       `Cannot simulate ${workload.actorClass.name}: the simulator does not support its mode "${mode.kind}"`,
     )
-  if (mode.traits.executes !== "all" && usesWorkflows(definitionsOf(workload)))
+  const definitions = definitionsOf(workload)
+  const feature = usesWorkflows(definitions) ? "workflows" : usesTransactions(definitions) && "transactions"
+  if (mode.traits.executes !== "all" && feature !== false)
     throw new TypeError(
-      `Cannot simulate ${workload.actorClass.name} with these classes: all run in its mode "${mode.kind}", which has no workflows. Simulate the class with the workflows, and list ${workload.actorClass.name} in \`classes\`.`,
+      `Cannot simulate ${workload.actorClass.name} with these classes: all run in its mode "${mode.kind}", which has no ${feature}. Simulate the class with the ${feature}, and list ${workload.actorClass.name} in \`classes\`.`,
     )
-  for (const { actorClass, members } of definitionsOf(workload).values())
+  for (const { actorClass, members } of definitions.values())
     for (const [name, { implementation }] of members)
       if (implementation.constructor.name === "AsyncFunction")
         throw new TypeError(
@@ -259,24 +267,29 @@ function workloadOf<Instance extends object, Others extends ReadonlyArray<object
     throw new TypeError(
       "simulate() needs at least one command and one key. Check the commands and keys options.",
     )
-  if (others.length > 0 && !definition.messaging)
+  if (others.length > 0 && !definition.messaging && !definition.hasTransactions)
     throw new TypeError(
       `The classes option lists receivers of messages, but ${actorClass.name} cannot send any. Add \`messaging: true\` to its @Replicated, or remove the option.`,
     )
   // fail early on an invalid command
   for (const command of commands) recordCall(definition, "a", command, new Random(0))
+  const classes = { actorClass, otherClasses: others.map((other) => other.actorClass) }
+  const definitions = definitionsOf(classes)
   return {
     name: definition.type,
-    actorClass,
-    otherClasses: others.map((other) => other.actorClass),
+    ...classes,
     determinism: "checked",
     next: (random) => recordCall(definition, random.pick(keys), random.pick(commands), random),
     // messages change actors between the calls
-    checkHistory: definition.messaging ? undefined : historyChecker(definition),
+    checkHistory: usesMessaging(definitions) ? undefined : historyChecker(definition, definitions),
     unmodelled: new Set(),
     invariants: invariantsOf({ actorClass, invariants }, others),
-    ...(definition.messaging && { allowedDeadLetters: new Set(allowedDeadLetters) }),
+    ...(usesMessaging(definitions) && { allowedDeadLetters: new Set(allowedDeadLetters) }),
   }
+}
+
+function usesTransactions(definitions: ReadonlyMap<string, ActorDefinition>): boolean {
+  return [...definitions.values()].some(({ hasTransactions }) => hasTransactions)
 }
 
 /** A class, with the invariants of its instances. */
@@ -321,15 +334,24 @@ const STEPS_MAX = 10_000
  * `context` parameter, or uses `Date` or `Math.random`, because the history does not record the time and random
  * numbers that such a method read. Those histories are still checked against the order of the log.
  */
-function historyChecker(definition: ActorDefinition): HistoryChecker {
-  const check = linearizabilityCheckerFor(classModel(definition))
+function historyChecker(
+  definition: ActorDefinition,
+  all: ReadonlyMap<string, ActorDefinition>,
+): HistoryChecker {
+  const checkerOf = (reportRead: () => void): HistoryChecker =>
+    definition.hasTransactions
+      ? serializabilityCheckerFor(partitionModel(definition, all, reportRead))
+      : linearizabilityCheckerFor(classModel(definition))
   const usesContext = ({ input }: Operation): boolean => {
     const [member, ...args] = input as readonly [string, ...ReadonlyArray<unknown>] // the simulator's input format
     const called = definition.members.get(member)
-    return called !== undefined && (called.args ?? args).length < called.parameters
+    // The model itself notices what a transaction reads from its context.
+    return called !== undefined && !called.transaction && (called.args ?? args).length < called.parameters
   }
   return (operations) =>
-    operations.some(usesContext) ? undefined : unlessAmbient(() => check(operations, { stepsMax: STEPS_MAX }))
+    operations.some(usesContext)
+      ? undefined
+      : unlessAmbient((reportRead) => checkerOf(reportRead)(operations, { stepsMax: STEPS_MAX }))
 }
 
 /**

@@ -5,15 +5,19 @@ export function runAsCommand<Result>(context: CommandContext, code: () => Result
   return runGuarded(CommandContext.ambientOf(context), code)
 }
 
-/** Calls `code` in the time zone and locale of commands. Returns undefined if it reads the clock or `Math.random`. */
-export function unlessAmbient<Result>(code: () => Result): Result | undefined {
+/**
+ * Calls `code` in the time zone and locale of commands. Returns undefined if it reads the clock or `Math.random`, or
+ * reports another read.
+ */
+export function unlessAmbient<Result>(code: (reportRead: () => void) => Result): Result | undefined {
   let reads = 0
   const read = (): number => 1 / (++reads + 1)
-  const result = runGuarded({ now: read, random: read }, code)
+  const result = runGuarded({ now: read, random: read }, () => code(read))
   return reads === 0 ? result : undefined
 }
 
-function runGuarded<Result>(ambient: Ambient | undefined, code: () => Result): Result {
+/** Calls `code` under the determinism guard. Rethrows its error. */
+export function runGuarded<Result>(ambient: Ambient | undefined, code: () => Result): Result {
   guardProcess()
   const names = { kind: "command", type: "", key: undefined, member: undefined } as const
   const rules = { guardsTemporal: true, comparesErrorCodes: true }

@@ -231,9 +231,11 @@ export class SimulatedCaller {
           : settlement.outcome._tag === "Threw"
             ? { threw: settlement.outcome.code, data: bareCopyOf(settlement.outcome.data) }
             : { threw: `refused: ${settlement.outcome.reason}: ${settlement.outcome.detail}` }
-      const refuses = this.#options.workload.refusals?.[record.call.member]
-      if (refuses !== undefined && settlement.outcome._tag === "Refused")
-        record.output = { returned: undefined }
+      const [{ outcome }, { refusals, allowedRefusals }] = [settlement, this.#options.workload]
+      const refuses = refusals?.[record.call.member]
+      if (outcome._tag === "Refused" && allowedRefusals?.has(outcome.reason) === true)
+        record.output = { threw: outcome.reason, data: null }
+      else if (refuses !== undefined && outcome._tag === "Refused") record.output = { returned: undefined }
       else if (refuses === "always") record.output = { threw: "no refusal" }
       this.#callsRemaining--
     }

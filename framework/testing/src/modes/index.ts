@@ -6,6 +6,7 @@ import { primaryBackupMovesMode } from "./primary-backup/moves.ts"
 import { primaryBackupSplitsMode } from "./primary-backup/splits/mode.ts"
 import type { Scenario, ScenarioConstraints } from "../scenario/scenario.ts"
 import { tableWorkloadNameOf, withTables } from "../scenario/tables.ts"
+import { transactionWorkloadNameOf, withTransactions } from "../scenario/transactions.ts"
 import { withUnmountedDisks } from "../scenario/unmounted-disks.ts"
 import { linkedGroupsMode } from "./state-machine/linked/mode.ts"
 import { stateMachineMode } from "./state-machine/mode.ts"
@@ -49,6 +50,12 @@ export function simulatedModeOf(kind: string): SimulatedMode {
  */
 export function generateScenario(seed: number, limits: ScenarioConstraints = {}): Scenario {
   const mode = simulatedModeOf(limits.mode ?? SIMULATED_MODES[0].kind)
+  if (limits.transactions === true) {
+    const scenario = mode.generate(seed, { workload: transactionWorkloadNameOf(seed), ...limits })
+    return withTransactions(
+      limits.tables === true || !("groups" in scenario) ? withTables(scenario) : scenario,
+    )
+  }
   if (limits.tables === true)
     return withTables(
       generateScenario(seed, { workload: tableWorkloadNameOf(seed), ...limits, tables: false }),

@@ -6,6 +6,7 @@ import type { Scenario, ScenarioConstraints } from "../scenario/scenario.ts"
 import { Simulation } from "../simulator/simulation.ts"
 import type { World } from "../simulator/world.ts"
 import { TABLE_WORKLOADS } from "../workloads/tables.ts"
+import { TRANSACTION_WORKLOADS } from "../workloads/transactions.ts"
 import type { Workload } from "../workloads/workload.ts"
 import { WORKLOADS } from "../workloads/workloads.ts"
 
@@ -64,6 +65,7 @@ export function workloadNamed(name: string): Workload {
   const all = [
     ...WORKLOADS,
     ...TABLE_WORKLOADS,
+    ...TRANSACTION_WORKLOADS,
     ...SIMULATED_MODES.flatMap((mode) => ("workloads" in mode ? mode.workloads : [])),
   ]
   const found = all.find((workload) => workload.name === name)

@@ -80,6 +80,8 @@ export interface Scenario {
   readonly spanMs?: number
   /** If true, the classes have tables, and the pages of every stored checkpoint are checked. */
   readonly hasTables?: boolean
+  /** If true, the accounts of a group that splits run transactions. */
+  readonly hasTransactions?: boolean
   /** Default: the only partition of the group `simulated`. */
   readonly place?: PartitionPlace
 }
@@ -116,6 +118,8 @@ export interface ScenarioConstraints {
   readonly unmounted?: boolean
   /** If true, the classes have tables. Only state machines and primary-backup groups support this. */
   readonly tables?: boolean
+  /** If true, the classes have transactions. Only state machines support this. */
+  readonly transactions?: boolean
   /**
    * The replication options that the simulated class declares, such as quorum sizes. The scenario uses these
    * options instead of randomly generated ones.

@@ -3,6 +3,7 @@ import type { ChannelOutput, Link, ReplicationMode } from "@lockstep/replication
 import { DISK_LOSS_FAULTS, type Fault } from "../scenario/faults.ts"
 import { Random } from "../scheduler/random.ts"
 import type { World } from "../simulator/world.ts"
+import { SHOP } from "../workloads/payments.ts"
 import { definitionsOf, type Workload } from "../workloads/workload.ts"
 import type { Findings } from "../world-checks/findings.ts"
 import type { DividingHost } from "./host.ts"
@@ -10,6 +11,7 @@ import { SimulatedMachine } from "./machine.ts"
 import { SplitMonitor } from "./monitor.ts"
 import { LIMITED_CALLER, SimulatedPartition, type SplittingMode, witnessesOf } from "./partition.ts"
 import type { GroupPlan, SplitScenario } from "./scenario.ts"
+import { withTransactingAccounts } from "./transactions.ts"
 import { withTabledAccounts } from "./workload.ts"
 
 const SUPERVISOR_POLL_MS = 50
@@ -53,7 +55,9 @@ export class SimulatedGroup {
     this.plan = plan
     this.mode = mode.replication(plan.each)
     const plain = mode.workloadOf(name)
-    const workload = (this.workload = root.scenario.hasTables === true ? withTabledAccounts(plain) : plain)
+    const tabled = root.scenario.hasTables === true ? withTabledAccounts(plain) : plain
+    const transacts = root.scenario.hasTransactions === true && name === SHOP
+    const workload = (this.workload = transacts ? withTransactingAccounts(tabled) : tabled)
     this.#root = root
     this.#random = new Random(`${name} ${root.scenario.seed}`)
     this.#published = [plan.created]

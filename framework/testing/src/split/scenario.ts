@@ -86,7 +86,7 @@ const GROWTHS: ReadonlyArray<ReadonlyArray<number>> = [
 /** `traitsOf` completes the settings of a group's partitions. */
 export function generateSplitScenario<Of extends Scenario>(
   seed: number,
-  { mode = "", operations }: ScenarioConstraints,
+  { mode = "", operations, transactions }: ScenarioConstraints,
   traitsOf: (common: Scenario, random: Random) => GroupTraits<Of>,
 ): SplitScenario<Of> {
   const random = new Random(`${mode} ${seed}`)
@@ -96,7 +96,7 @@ export function generateSplitScenario<Of extends Scenario>(
   const groups = growths.map((growth, group) => {
     const spares = random.pick([0, 0, 0, 1, 3])
     const { hasRollout, ...traits } = traitsOf({ ...common, ...generateStorage(random), spares }, random)
-    const tags = random.chance(0.2)
+    const tags = random.chance(0.2) || transactions === true
     const plan: GroupPlan<Of> = {
       ...traits,
       created: growth[0] ?? 1,

@@ -200,7 +200,7 @@ export class Shop extends Account {}
 @Replicated({ name: "Bank", version: 1, mode, messaging: true, onError: "keep" })
 export class Bank extends Account {}
 
-type HoldEnding = "deleted" | "expired"
+export type HoldEnding = "deleted" | "expired"
 
 /** Keeps money for less than its lifetime, returns it, and is then deleted or expires. */
 @Replicated({ name: "Hold", version: 1, mode, messaging: true, expiresAfter: 1500 })

@@ -2,7 +2,7 @@ import { type ActorClass, type ActorContext, Command, Query, Replicated } from "
 import { ActorError, digest, isStackOverflow, Table } from "@lockstep/core"
 import { stateMachine } from "@lockstep/replication"
 import { Random } from "../scheduler/random.ts"
-import type { Workload } from "./workload.ts"
+import type { Workload, WorkloadCall } from "./workload.ts"
 
 /** A table, or a `Map` that must behave like it. */
 type Lines = Pick<Table<string, string>, "get" | "delete" | "clear"> & {
@@ -39,7 +39,7 @@ const options = {
 const LARGE_FRAME = Array.from({ length: 2048 }, () => 0)
 
 /** The oracle's tables have no pages, so each result compares a replica's pages with a plain buffer. */
-class Book {
+export class Book {
   lines = new Table<string, string>()
   queue = new Table<number, string>()
   /** Grows large enough for replicas to roll back by replaying calls. */
@@ -118,7 +118,7 @@ class Book {
 }
 
 /** Keeps one table, drops the other, and makes a new one of an array. */
-function migrate({ queue, seeds }: Book): object {
+export function migrateBook({ queue, seeds }: Book): object {
   const lines = new Table(seeds.slice(0, 30).map((seed, i) => [lineKeyOf(i), String(seed)] as const))
   return { lines, queue, seeds: [], scrap: null }
 }
@@ -135,7 +135,7 @@ function workloadOf(name: string, { onError, receiptRate = 0, spoilRate = 0 }: V
     class Versioned extends Book {}
     return Versioned
   }
-  const next = { version: 2, migrations: { 1: migrate } }
+  const next = { version: 2, migrations: { 1: migrateBook } }
   return {
     name,
     actorClass: classOf(options),
@@ -150,13 +150,17 @@ function workloadOf(name: string, { onError, receiptRate = 0, spoilRate = 0 }: V
         return random.chance(0.1)
           ? { member: "close", key: "r", args: [] }
           : { member: "receipt", key: "r", args: [], idempotencyKey: `k${random.integer(0, 29)}` }
-      const [key, dice] = [random.pick(["a", "a", "b", "c"]), random.real()]
-      if (dice < 0.5) return { member: "change", key, args: [random.bits()] }
-      if (dice < 0.52 + spoilRate) return { member: dice < 0.52 ? "close" : "spoil", key, args: [] }
-      const member = random.pick(["read", "read", "read", "read", "read", "drain", "replace", "readDeep"])
-      return { member, key, args: [random.integer(0, 40)] }
+      return nextCallToBook(random.pick(["a", "a", "b", "c"]), random, spoilRate)
     },
   }
+}
+
+export function nextCallToBook(key: string, random: Random, spoilRate: number): WorkloadCall {
+  const dice = random.real()
+  if (dice < 0.5) return { member: "change", key, args: [random.bits()] }
+  if (dice < 0.52 + spoilRate) return { member: dice < 0.52 ? "close" : "spoil", key, args: [] }
+  const member = random.pick(["read", "read", "read", "read", "read", "drain", "replace", "readDeep"])
+  return { member, key, args: [random.integer(0, 40)] }
 }
 
 export const TABLE_WORKLOADS: ReadonlyArray<Workload> = [

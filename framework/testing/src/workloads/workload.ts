@@ -6,7 +6,7 @@ import {
   type ActorMethod,
   type EffectAttempt,
 } from "@lockstep/actor"
-import type { CanonicalValue } from "@lockstep/core"
+import type { CanonicalValue, RefusalReason } from "@lockstep/core"
 import type { EffectOutput } from "@lockstep/replication"
 import type { Operation } from "../checkers/history.ts"
 import {
@@ -79,6 +79,8 @@ export interface Workload {
   readonly allowedDeadLetters?: ReadonlySet<string>
   /** The methods without a result that replicas refuse, although the oracle executes them. */
   readonly refusals?: Readonly<Record<string, "always" | "sometimes">>
+  /** The reasons for which replicas may refuse a transaction. The oracle must then refuse it for the same one. */
+  readonly allowedRefusals?: ReadonlySet<RefusalReason>
   /** Stands in for the outside effects of workflows. */
   readonly effects?: SimulatedEffects
 }
@@ -102,6 +104,19 @@ export type HistoryChecker = (
 
 export function linearizabilityCheckerFor<State>(model: SequentialModel<State>): HistoryChecker {
   return (operations, limits) => checkLinearizability(operations, model, limits)
+}
+
+/**
+ * Checks strict serializability, which is the linearizability of all actors as one object. The model's inputs are
+ * `[method, key, ...arguments]`.
+ */
+export function serializabilityCheckerFor<State>(model: SequentialModel<State>): HistoryChecker {
+  return (operations, limits) => checkLinearizability(operations.map(ofOneObject), model, limits)
+}
+
+function ofOneObject(operation: Operation): Operation {
+  const [member, ...args] = operation.input as ReadonlyArray<unknown> // the simulator's input format
+  return { ...operation, key: "(all keys)", input: [member, operation.key, ...args] }
 }
 
 /**

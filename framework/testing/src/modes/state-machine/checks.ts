@@ -42,6 +42,10 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
 
   // a mistake in a workflow comes first, because it may cause other failures
   if (mistake !== undefined) findings.failures.push(mistake)
+  findings.report(
+    "every class that a transaction calls is hosted",
+    Array.from(reference?.missingClasses ?? [], (type) => `List the class ${type} in the option \`classes\``),
+  )
   findings.report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
   if (survives) findings.report("no command is rejected by the framework", describeRefusedCommands(records))
   checkDeadLetters(world, run.correctReplicas, findings)
@@ -49,6 +53,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   if (reference !== undefined) {
     compareWithReference(records, reference, findings)
     for (const record of records) if (isUnlogged(record, reference)) world.count("read: outside the log")
+    for (const end of reference.transactionEnds) world.count(`transaction: ${end}`)
     if (survives) findings.report("a new group answers nothing before its first build", findEarlyAnswers(run))
     if (survives) findings.report("no replica halts while the log is intact", findUnexpectedHalts(run))
   } else {
@@ -140,6 +145,7 @@ function compareWithReference(
     "each call executes at most once, and its result matches a replay of the log",
     checkLogOrder(logged, reference.executions),
   )
+  findings.report("no two messages share a stable id", reference.repeatedIds)
   for (const { invariant, seq, key } of reference.broken.slice(0, 1))
     findings.report(`user-defined invariant: ${invariant}`, [
       `actor ${JSON.stringify(key)} after position ${seq}`,

@@ -8,6 +8,7 @@ import type { ScenarioPurpose, ScenarioConstraints } from "../../scenario/scenar
 import type { MembershipChange } from "../../cluster/operator.ts"
 import { generateSessionLimits } from "../../scenario/session-limits.ts"
 import { TABLE_WORKLOADS } from "../../workloads/tables.ts"
+import { TRANSACTION_WORKLOADS } from "../../workloads/transactions.ts"
 import { WORKLOADS } from "../../workloads/workloads.ts"
 import { BYZANTINE_BEHAVIOURS } from "./liar.ts"
 import { maybeAddRateLimits } from "./rate-limits.ts"
@@ -87,7 +88,9 @@ function withOperations(
   replicas: number,
   limits: ScenarioConstraints,
 ): StateMachineScenario {
-  const workload = [...WORKLOADS, ...TABLE_WORKLOADS].find(({ name }) => name === scenario.workload)
+  const workload = [...WORKLOADS, ...TABLE_WORKLOADS, ...TRANSACTION_WORKLOADS].find(
+    ({ name }) => name === scenario.workload,
+  )
   const changed = withMembershipChanges(scenario, replicas, (drawn) =>
     withSuccessorLiar(scenario, replicas, drawn),
   )

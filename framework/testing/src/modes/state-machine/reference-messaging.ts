@@ -29,6 +29,9 @@ export type DeliveryResult = Parameters<TransactionalOutbox["complete"]>[1]
 export class ReferenceMessaging {
   readonly outbox: TransactionalOutbox
   readonly inspector = new RunInspector()
+  /** The messages whose stable id an earlier one has had. */
+  readonly repeatedIds: Array<string> = []
+  readonly #stableIds = new Set<string>()
   readonly #workflows: WorkflowEngine
   readonly #observer: CommandObserver = {
     ...stubTracingObserver(ReplicaId("reference")),
@@ -109,6 +112,9 @@ export class ReferenceMessaging {
 
   #run(countMax: number, seq: number): void {
     for (const delivery of this.outbox.takeReady(countMax)) {
+      const [stableId = "", usualId] = delivery.id.split("+")
+      if (usualId !== undefined && this.#stableIds.has(stableId)) this.repeatedIds.push(delivery.id)
+      this.#stableIds.add(stableId)
       const isHandled = this.#workflows.handle(delivery)
       this.outbox.complete(
         delivery,

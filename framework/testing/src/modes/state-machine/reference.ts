@@ -1,7 +1,5 @@
 import {
-  type ActorContext,
   type ActorDefinition,
-  type ActorMethod,
   CommandContext,
   type Action,
   type CommandPosition,
@@ -37,6 +35,7 @@ import {
   markOutcomeRolledBack,
   writeThrownErrorOutcome,
   encodeRefusedOutcome,
+  isStackOverflow,
 } from "@lockstep/core"
 import { type Delivery, receivedMessageOf } from "@lockstep/replication"
 import { callMethodWithRollback } from "../../checkers/atomically.ts"
@@ -47,7 +46,15 @@ import type { CallOutput } from "../../workloads/workload.ts"
 import { type DeliveryResult, ReferenceMessaging } from "./reference-messaging.ts"
 import type { RunInspector } from "./run-inspector.ts"
 import type { WorkloadVersions } from "./upgrade.ts"
-import { runAsCommand } from "../../checkers/as-command.ts"
+import { runAsCommand, runGuarded } from "../../checkers/as-command.ts"
+import {
+  actorNameOf,
+  type ReferencePartition,
+  ReferenceTransaction,
+  type Target,
+  TransactionRefused,
+  withContext,
+} from "../../checkers/reference-transaction.ts"
 import { type ReferenceVerdicts } from "./reference-verdicts.ts"
 import { bareCopyOf, wireCopyOf } from "../../checkers/value-copies.ts"
 
@@ -66,7 +73,7 @@ interface ReferenceStep {
   readonly key: string
   readonly member: string
   readonly args: () => ReadonlyArray<CanonicalValue>
-  /** Undefined for a call. */
+  /** Undefined for a client's call. */
   readonly sender: string | undefined
   readonly output: CallOutput
 }
@@ -77,13 +84,6 @@ export interface DefinitionsAtPosition {
   readonly executing: ReadonlyMap<string, ActorDefinition>
   /** The build that was active at the entry. It answers the eventual reads of that position. */
   readonly active: ReadonlyMap<string, ActorDefinition>
-}
-
-/** A method of one actor. */
-interface Target {
-  readonly definition: ActorDefinition
-  readonly member: ActorMethod
-  readonly key: string
 }
 
 /**
@@ -98,6 +98,10 @@ export class ReferenceExecutor {
   readonly reads = new Map<string, CallOutput>()
   readonly broken: Array<BrokenInvariant> = []
   readonly steps: Array<ReferenceStep> = []
+  /** How each transaction has ended: "returned", or the code of its error. */
+  readonly transactionEnds: Array<string> = []
+  /** The classes that transactions have called, and that no replica hosts. */
+  readonly missingClasses = new Set<string>()
   readonly #messaging: ReferenceMessaging | undefined
   readonly #verdicts: ReferenceVerdicts
   readonly #builds: WorkloadVersions
@@ -114,12 +118,25 @@ export class ReferenceExecutor {
    * simulated run uses fewer idempotency keys than a real actor retains.
    */
   readonly #answers = new Map<string, { readonly output: CallOutput; readonly atMs: number }>()
+  /** The actors that have, or have had, an idempotency key. */
+  readonly #keyed = new Set<string>()
   /**
    * Each limited caller's limit, and the time at which its calls so far are paid off. `dueAt` is in
    * milliseconds multiplied by `perSecond`. (The generic cell rate algorithm, where replicas use a bucket.)
    */
   #limited = new Map<string, RateLimitShare & { dueAt: number }>()
   readonly #context = new CommandContext()
+  readonly #partition: ReferencePartition = {
+    actors: this.#actors,
+    definitionOf: (type) => {
+      if (!this.#definitions.has(type)) this.missingClasses.add(type)
+      return this.#definitions.get(type)
+    },
+    hasOpenRuns: ({ definition: { type }, key }) =>
+      this.#messaging?.outbox.runs.hasOpen({ type, key }) === true,
+    isQuarantined: ({ definition: { type }, member, key }) =>
+      this.#verdicts.gate.quarantineOf({ type, key, member: member.name }) !== undefined,
+  }
   #timeNs = 0n
 
   constructor(options: {
@@ -154,6 +171,11 @@ export class ReferenceExecutor {
     return this.#messaging?.inspector
   }
 
+  /** The messages whose stable id an earlier one has had. */
+  get repeatedIds(): ReadonlyArray<string> {
+    return this.#messaging?.repeatedIds ?? []
+  }
+
   replay(entries: ReadonlyArray<Entry>, reads: ReadonlyArray<CallRecord> = []): void {
     const readsAt = Map.groupBy(reads, ({ seq }) => seq)
     for (const read of readsAt.get(0) ?? []) this.#read(read)
@@ -182,7 +204,7 @@ export class ReferenceExecutor {
 
   /** Returns an actor, or undefined if it does not exist. */
   actorOf({ type, key }: { readonly type: string; readonly key: string }): object | undefined {
-    return this.#actors.get(`${type}\0${key}`)
+    return this.#actors.get(actorNameOf(type, key))
   }
 
   get #nowMs(): number {
@@ -297,21 +319,24 @@ export class ReferenceExecutor {
       const { client: caller, session, number: first } = batch
       const position = { log: "log", seq, index, nowMs: this.#nowMs, caller, session, number: first + index }
       const output = this.#call({ definition, member, key }, command.args, position, trace)
-      answer.bytes += bytesOf(output)
+      answer.bytes += bytesOf(output ?? { threw: "Stuck" })
+      if (output === undefined) continue
       const executions = this.executions.get(id) ?? []
       this.executions.set(id, [...executions, { seq, index, member: member.name, key, output }])
     }
   }
 
+  /** Returns undefined if a callee is in quarantine. The client is told that nothing was executed. */
   #call(
     target: Target,
     payload: Uint8Array,
     position: CommandPosition,
     trace: string | undefined,
-  ): CallOutput {
-    const { type, messaging } = target.definition
-    const { output, actions } = this.#runOnce(target, payload, position)
-    if (messaging && actions !== undefined)
+  ): CallOutput | undefined {
+    const { type, messaging, hasTransactions } = target.definition
+    const { output, actions, refusal: reason } = this.#runOnce(target, payload, position)
+    if (reason === "Stuck") return undefined
+    if ((messaging || hasTransactions) && actions !== undefined)
       this.#messaging?.outbox.record({ type, key: target.key, trace, hops: 0 }, actions)
     return bareOutputOf(target.definition, output)
   }
@@ -321,7 +346,13 @@ export class ReferenceExecutor {
     const [name, stored] = [keyNameOf(target, payload), this.#storedOutputOf(target, payload)]
     if (stored !== undefined) return { output: stored, actions: undefined }
     const result = this.#run(target, payload, position)
-    if (name !== undefined) this.#answers.set(name, { output: result.output, atMs: position.nowMs })
+    if (name === undefined || result.refusal !== undefined) return result
+    this.#answers.set(name, { output: result.output, atMs: position.nowMs })
+    // The first key needs a row, so even a failed call creates its actor.
+    const actor = actorNameOf(target.definition.type, target.key)
+    if (result.actions === undefined && !this.#keyed.has(actor) && !this.#actors.has(actor))
+      this.#actors.set(actor, new target.definition.actorClass())
+    this.#keyed.add(actor)
     return result
   }
 
@@ -355,56 +386,103 @@ export class ReferenceExecutor {
       number: 0,
       message,
     }
-    const { output, actions } = this.#runOnce({ definition, member, key }, args, position)
-    return { actions, failure: undefined, outcome: encodeOutput(output, definition) }
+    const { output, actions, refusal: reason } = this.#runOnce({ definition, member, key }, args, position)
+    if (reason !== undefined) return refusal(reason, "")
+    return { actions, failure: undefined, outcome: encodeOutput(output, { definition, member, key }) }
   }
 
   /** Runs a method, and checks the invariants. There are no effects for a query, or if the command is undone. */
-  #run(target: Target, payload: Uint8Array, position: CommandPosition): MethodResult {
-    const [{ definition, member, key }, { seq, message }, context] = [target, position, this.#context]
-    const { type, onError } = definition
-    const actor = this.#actor(definition, key)
+  #run(target: Target, payload: Uint8Array, origin: CommandPosition): MethodResult {
+    const [{ definition, member, key }, { seq, message }] = [target, origin]
     const args = (): ReadonlyArray<CanonicalValue> => {
       const sent = decode(payload, member.form) as CallPayload // encoded by our own client or actor
       return "args" in sent ? sent.args : sent
     }
-    const outbox = this.#messaging?.outbox
-    const hasOpenRuns = outbox?.runs.hasOpen({ type, key }) === true
-    context.begin({ ...position, routes: outbox?.routes, hasOpenRuns }, target, target)
-    const output = outcomeOf(definition, () =>
-      runAsCommand(context, () =>
-        callMethodWithRollback(
-          definition,
-          member,
-          actor,
-          withContext(member, args(), CommandContext.argumentOf(context)),
-        ),
-      ),
+    const position = { ...origin, routes: this.#messaging?.outbox.routes }
+    const result = member.transaction
+      ? this.#transact(target, args(), position)
+      : this.#invoke(target, args(), position)
+    const sender = message && showActor(message.sender)
+    this.#addStep({
+      seq,
+      type: definition.type,
+      key,
+      member: member.name,
+      args,
+      sender,
+      output: result.output,
+    })
+    return result
+  }
+
+  #invoke(target: Target, args: ReadonlyArray<CanonicalValue>, position: CommandPosition): MethodResult {
+    const [{ definition, member, key }, context] = [target, this.#context]
+    const [name, keepsFailures] = [actorNameOf(definition.type, key), definition.onError === "keep"]
+    const actor = this.#actors.get(name) ?? new definition.actorClass()
+    const before = keepsFailures && this.#actors.has(name) ? copyOfActor(definition, actor) : undefined
+    let hasOverflowed = false
+    context.begin(
+      { ...position, hasOpenRuns: this.#partition.hasOpenRuns?.(target) === true },
+      target,
+      target,
+    )
+    const given = withContext(member, args, CommandContext.argumentOf(context))
+    const output = outcomeOf(
+      definition,
+      () => runAsCommand(context, () => callMethodWithRollback(definition, member, actor, given)),
+      (error) => (hasOverflowed = isStackOverflow(error)),
     )
     context.end()
-    const made = context.takeActions()
-    const actions =
-      member.kind === "command" && ("returned" in output || onError === "keep") ? made : undefined
-    const sender = message && `${message.sender.type}(${JSON.stringify(message.sender.key)})`
-    this.steps.push({ seq, type, key, member: member.name, args, sender, output })
-    if (actions !== undefined && isDeleting(actions)) this.#actors.delete(`${type}\0${key}`)
-    else
-      for (const [invariant, holds] of this.#invariants)
-        if (!holds(actor)) this.broken.push({ invariant, seq, type, key })
+    const actions = context.takeActions()
+    if (hasOverflowed && before !== undefined) this.#actors.set(name, before)
+    const isKept = "returned" in output || (keepsFailures && !hasOverflowed)
+    if (!isKept || member.kind === "query") return { output, actions: undefined }
+    if (isDeleting(actions)) this.#actors.delete(name)
+    else this.#actors.set(name, actor)
     return { output, actions }
   }
 
-  #actor(definition: ActorDefinition, key: string): object {
-    const name = `${definition.type}\0${key}`
-    let actor = this.#actors.get(name)
-    if (actor === undefined) this.#actors.set(name, (actor = new definition.actorClass()))
-    return actor
+  #transact(target: Target, args: ReadonlyArray<CanonicalValue>, position: CommandPosition): MethodResult {
+    const transaction = new ReferenceTransaction(this.#partition, position)
+    let [actions, reason]: [MethodResult["actions"], MethodResult["refusal"]] = [undefined, undefined]
+    const output = outcomeOf(
+      target.definition,
+      () => {
+        const done = runGuarded(transaction.ambient, () => transaction.run(target, args))
+        if (target.member.kind === "command") actions = done.actions
+        return done.result
+      },
+      (error) => (reason = error instanceof TransactionRefused ? error.name : undefined),
+    )
+    this.transactionEnds.push("threw" in output ? output.threw : "returned")
+    for (const { definition, member, key, caller, ...call } of transaction.commands)
+      if (caller !== undefined)
+        this.#addStep({
+          seq: position.seq,
+          type: definition.type,
+          key,
+          member: member.name,
+          args: () => call.args,
+          sender: showActor({ type: caller.definition.type, key: caller.key }),
+          output: { returned: call.result },
+        })
+    return { output, actions, refusal: reason }
+  }
+
+  /** A transaction's steps are added after its end, so the invariants need not hold inside it. */
+  #addStep(step: ReferenceStep): void {
+    const [{ seq, type, key }, actor] = [step, this.actorOf(step)]
+    this.steps.push(step)
+    for (const [invariant, holds] of this.#invariants)
+      if (actor !== undefined && !holds(actor)) this.broken.push({ invariant, seq, type, key })
   }
 }
 
 interface MethodResult {
   readonly output: CallOutput
   readonly actions: ReadonlyArray<Action> | undefined
+  /** Set if replicas refuse a transaction. */
+  readonly refusal?: string | undefined
 }
 
 interface SessionState {
@@ -450,27 +528,28 @@ function refusal(code: string, detail: string): DeliveryResult {
 }
 
 /** Encodes the reply to a workflow's call. */
-function encodeOutput(output: CallOutput, { onError, values }: ActorDefinition): Uint8Array {
+function encodeOutput(output: CallOutput, { definition: { onError, values }, member }: Target): Uint8Array {
   if ("returned" in output) return encodeSettled({ value: output.returned }, undefined, values.wire)
   const writer = new ByteWriter(128)
   writeThrownErrorOutcome(writer, output.threw, output.data ?? null, values.wire)
-  if (onError !== "keep") markOutcomeRolledBack(writer, 0)
+  if (onError !== "keep" || member.transaction !== undefined) markOutcomeRolledBack(writer, 0)
   return writer.take()
 }
 
-function withContext(
-  member: { readonly args: unknown; readonly parameters: number },
-  args: ReadonlyArray<CanonicalValue>,
-  context: ActorContext,
-): Array<unknown> {
-  return member.args !== undefined || args.length < member.parameters ? [...args, context] : [...args]
+function showActor({ type, key }: { readonly type: string; readonly key: string }): string {
+  return `${type}(${JSON.stringify(key)})`
 }
 
 /** Runs a method and returns a deep copy of its result, because the actor may mutate its objects later. */
-function outcomeOf({ values }: ActorDefinition, run: () => unknown): CallOutput {
+function outcomeOf(
+  { values }: ActorDefinition,
+  run: () => unknown,
+  onError?: (error: unknown) => void,
+): CallOutput {
   try {
     return { returned: wireCopyOf(run(), values) }
   } catch (error) {
+    onError?.(error)
     if (error instanceof ActorError) return { threw: error.code, data: wireCopyOf(error.data, values) }
     return { threw: error instanceof Error ? error.name : "NonError", data: null }
   }

@@ -29,7 +29,8 @@ const NO_BUG = "no workflow has a bug"
 function mistakeOf(run: Run): RuleFailure | undefined {
   const { mismatch } = runStatusOf(run, "simulated")
   // `onFailure` suspends a run for a simulated outage too. If a bug is the cause, `noteBug` has it.
-  if (mismatch !== undefined && !awaitsRescue(run))
+  // A run whose code the log has skipped is suspended until its quarantine ends.
+  if (mismatch !== undefined && !awaitsRescue(run) && !mismatch.startsWith("Stuck: "))
     return {
       rule: "every run can be replayed",
       detail: `${nameOf(run)} was suspended at ${mismatch}. A workflow may depend only on its arguments, its context and the results of its steps`,

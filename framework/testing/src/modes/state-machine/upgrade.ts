@@ -1,4 +1,4 @@
-import type { ActorDefinition } from "@lockstep/actor"
+import { type ActorDefinition, classVersionsOf } from "@lockstep/actor"
 import {
   decodeEnvelope,
   type Entry,
@@ -188,12 +188,8 @@ export class WorkloadVersions {
 
   get versions(): readonly [Schema["versions"], Schema["versions"]] {
     const [first, next] = this.definitions
-    return [versionsOf(first), versionsOf(next)]
+    return [classVersionsOf(first), classVersionsOf(next)]
   }
-}
-
-function versionsOf(definitions: ReadonlyMap<string, ActorDefinition>): Schema["versions"] {
-  return new Map([...definitions].map(([type, { version }]) => [type, version]))
 }
 
 /** Returns the schema in effect after `entries`, and the position of the entry that set it. */
