@@ -22,10 +22,11 @@ export async function testMutant(mutant: Mutant, firstSeed: number): Promise<Mut
     stuckCalls = false,
     unmounted = false,
     tables = false,
+    transactions = false,
     seedsMax,
   } = mutant
   const trial: MutantJob = {
-    limits: { mode, rateLimited, stuckCalls, unmounted, tables },
+    limits: { mode, rateLimited, stuckCalls, unmounted, tables, transactions },
     firstSeed,
     seedsMax,
   }

@@ -33,4 +33,6 @@ export interface Mutant {
   readonly unmounted?: true
   /** If true, the classes have tables. */
   readonly tables?: true
+  /** If true, the classes have transactions. */
+  readonly transactions?: true
 }

@@ -17,6 +17,7 @@ import { WORKFLOW_MUTANTS } from "./workflow-mutants.ts"
 import { SPLIT_MUTANTS } from "./split-mutants.ts"
 import { STUCK_MUTANTS } from "./stuck-mutants.ts"
 import { TABLE_MUTANTS } from "./table-mutants.ts"
+import { TRANSACTION_MUTANTS } from "./transaction-mutants.ts"
 
 const CLIENT = "replication/src/modes/state-machine/client.ts"
 const CLIENT_SESSION = "replication/src/client/client-session.ts"
@@ -54,6 +55,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   ...MULTI_MASTER_MUTANTS,
   ...LEADERLESS_MUTANTS,
   ...TABLE_MUTANTS,
+  ...TRANSACTION_MUTANTS,
   {
     name: "first-vote-decides",
     bug: "a client accepts the first vote without waiting for a quorum",
