@@ -20,7 +20,7 @@ type Script = (self: Account, context: ActorContext) => unknown
 /** Numbers the code that an account runs. The list is no module variable, which the determinism check would reset. */
 const { script, scriptAt } = ((all: Array<Script>) => ({
   script: (code: Script) => all.push(code) - 1,
-  scriptAt: (index: number) => all[index],
+  scriptAt: (index: number) => all.at(index)!,
 }))([])
 
 @Replicated({ name: "Account", version: 1, mode: { ...mode, messaging: { quorum: 1 } }, messaging: true })
@@ -100,7 +100,7 @@ describe.each(["guarded", "checked"] as const)("a transaction with determinism: 
   function bank() {
     const paged = new StateMachineStage(Account, determinism)
     const call = (key: string, member: string, ...args: Array<unknown>): Outcome =>
-      paged.batch([{ actor: key, member, args }])[0]
+      paged.batch([{ actor: key, member, args }]).at(0)!
     paged.client = paged.stage.client = "memory"
     return {
       paged,
@@ -238,7 +238,10 @@ describe.each(["guarded", "checked"] as const)("a transaction with determinism: 
       scriptAt(view)(self, context),
       ...["b", "b"].map((key) => context.call(Account, key).runAlone(view)),
     ])
-    const [own, first, second]: Array<Array<unknown>> = Reflect.get(outcome, "value")
+    const [own, first, second]: [Array<unknown>, Array<unknown>, Array<unknown>] = Reflect.get(
+      outcome,
+      "value",
+    )
     expect(first.slice(0, 5)).toEqual(["b", "main:Account:a", "main:Account", own[3], "memory/1/1/1"])
     expect(new Set([own, first, second].flatMap((one) => one.slice(4))).size).toBe(9)
   })
@@ -248,7 +251,7 @@ describe.each(["guarded", "checked"] as const)("a transaction with determinism: 
     expect(run((_, context) => context.call(Account, "b").charge(5))).toEqual(returned("5 EUR"))
     const list = script((self) => (Reflect.set(self, "list", [Buffer.of(1)]), Reflect.get(self, "list")))
     const changed = run((_, context) => {
-      const result = context.call(Account, "b").runAlone(list) as Array<Buffer>
+      const result = context.call(Account, "b").runAlone(list) as [Buffer]
       context.call(Account, "c").runAlone(script(() => Buffer.alloc(9, 7)))
       return [result.push(result[0]), result[0][0]]
     })
