@@ -1,6 +1,7 @@
 import { openConnection } from "../connection/connection.ts"
 import { findFreePorts } from "./free-ports.ts"
 import { type Cluster, type ServerOptions, startServer } from "./server.ts"
+import { ResourceStack } from "../resource-stack.ts"
 import { TcpRelay } from "./tcp-relay.ts"
 import { readStreamInfo } from "../log/stream.ts"
 
@@ -21,7 +22,7 @@ export interface SiteCluster extends Cluster {
 export async function startSiteCluster(
   options: ServerOptions & { readonly sites?: number } = {},
 ): Promise<SiteCluster> {
-  const stack = new AsyncDisposableStack()
+  const stack = new ResourceStack()
   try {
     const ports = await findFreePorts(options.sites ?? 3)
     // One relay in front of each server's cluster port.
@@ -37,7 +38,7 @@ export async function startSiteCluster(
     const servers = await Promise.all(starting)
     for (const server of servers) stack.use(server)
     await Promise.all(servers.map(({ url }) => waitForElection(url)))
-    const stop = (): Promise<void> => stack.disposeAsync()
+    const stop = stack.release
     return {
       servers,
       urls: servers.map(({ url }) => url),
@@ -47,7 +48,7 @@ export async function startSiteCluster(
       [Symbol.asyncDispose]: stop,
     }
   } catch (cause) {
-    await stack.disposeAsync()
+    await stack.release()
     throw cause
   }
 }
