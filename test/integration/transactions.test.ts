@@ -192,12 +192,12 @@ describe.each([
     const seizing = client.actor(Teller, "a", { idempotencyKey: "k" }).act("fay", "seize")
     await expect(seizing).rejects.toBeInstanceOf(Forbidden)
     await expect(seizing).rejects.toMatchObject({
-      message: expect.stringContaining('Account("fay").seize: sender "main:Teller"'),
+      message: expect.stringMatching(/Account\("fay"\)\.seize: sender "main:Teller".*add the sender/),
       tookEffect: "no",
     })
     await expect(teller().act("fay", "awaitBalance")).rejects.toThrow("starts a workflow with context.send()")
     await expect(teller().ring()).rejects.toThrow('Till("a").open: the class is not in group main')
-    await expect(client.actor(Till, "a").count()).rejects.toMatchObject({ code: "TypeError" })
+    await expect(client.actor(Till, "a").count()).rejects.toThrow("context.call() needs a stateMachine")
   })
 })
 

@@ -66,7 +66,7 @@ export interface ActorContext<Event = unknown> {
    * at once, and returns its result. Its changes are kept or undone together with this method's.
    *
    * A callee's ActorError undoes that call, and may be caught. Any other failure ends the whole transaction, even if it
-   * is caught. Throws TypeError in a method without the option.
+   * is caught. In a method without the option, a call throws a TypeError that undoes the command.
    */
   call<Instance extends object>(actorClass: ActorClass<Instance>, key: string): Callee<Instance>
   /** Cancels this actor's timer with this name. Does nothing if there is none. Needs `messaging: true`. */

@@ -12,7 +12,7 @@ import {
 } from "@lockstep/core"
 import type { ActorClass, ActorDefinition, ActorMethod, InheritableOption } from "./actor-class.ts"
 import { type ClassMetadata, CLASS_METADATA_KEY, type ReplicatedOptions } from "./decorators.ts"
-import { classifyDeclaredParameter } from "./context-parameter.ts"
+import { classifyDeclaredParameter, sourceParametersOf } from "./context-parameter.ts"
 import { classifyContextParameter } from "./context-usage.ts"
 import { crdtAdapterOf } from "./crdt-adapter.ts"
 import { DURATION_HINT, millisecondsOf } from "./duration.ts"
@@ -340,10 +340,16 @@ function readMethod(actorClass: ActorClass, at: object, name: string, how: Decor
   const member = readMember(actorClass, at, name, { ...how, recorded })
   const { args, hints, parameters, lastParameter: usage } = member
   const last = args?.length ?? parameters - 1
-  const lastParameter =
+  const declared =
     last < 0 || hints[last] !== undefined
       ? usage
       : classifyDeclaredParameter(how.implementation, last, { usage, hasSchemas: args !== undefined })
+  // The guess from the uses does not know `context.call`, and must not change.
+  const isContext =
+    member.transaction !== undefined &&
+    (declared === "optional" ||
+      (declared !== "argument" && sourceParametersOf(how.implementation)[last]?.isContext === true))
+  const lastParameter = isContext ? "context" : declared
   let earlier = member
   try {
     if (inherited.length > 0) earlier = readMember(actorClass, at, name, how)

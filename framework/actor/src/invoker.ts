@@ -5,7 +5,7 @@ import {
   readerOf,
   isStackOverflow,
   copyState,
-  tableRefusalIn,
+  undoingReasonOf,
   type ValueForm,
 } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
@@ -54,7 +54,7 @@ export class ActorMethodInvoker {
   /** The actions of the last run. */
   actions: ReadonlyArray<Action> = NO_ACTIONS
   /**
-   * Whether the last run must be undone whatever `onError` says: a table has refused its write, or it has ended in a
+   * Whether the last run must be undone whatever `onError` says: it has ended in an `undoingError`, or in a
    * stack overflow, whose changes differ between replicas.
    */
   mustUndo = false
@@ -142,7 +142,7 @@ export class ActorMethodInvoker {
     error: unknown,
   ): void {
     const { definition, member, rules } = method
-    const refused = definition.hasTables ? tableRefusalIn(error) : undefined
+    const refused = undoingReasonOf(error)
     this.mustUndo = refused !== undefined || (rules.undoesOverflows && isStackOverflow(error))
     if (refused !== undefined)
       return writeRefusedOutcome(writer, "StateUnsupported", undoneDetailOf({ message: refused }))

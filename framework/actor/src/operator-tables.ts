@@ -9,7 +9,7 @@ import {
   Table,
   type TableKey,
   tableOf,
-  tableRefusalIn,
+  undoingReasonOf,
   tablesIn,
   tableSlotOf,
   type ValueForm,
@@ -169,7 +169,7 @@ function isSameValue(one: unknown, other: unknown, { values }: ValueForm): boole
 
 /** A damaged page is Malformed too, but the executor discards the outcome after one. */
 function refusalOf(cause: unknown): Refusal {
-  const problem = cause instanceof Malformed ? cause.message : tableRefusalIn(cause)
+  const problem = cause instanceof Malformed ? cause.message : undoingReasonOf(cause)
   if (problem === undefined) throw cause
   return invalid(problem)
 }

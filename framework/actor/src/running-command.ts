@@ -5,7 +5,7 @@ import {
   shouldCacheOutcomeForIdempotency,
   withoutErrorMark,
   isStackOverflow,
-  tableRefusalIn,
+  undoingReasonOf,
   type ValueForm,
 } from "@lockstep/core"
 import { NO_ACTIONS } from "./action-context.ts"
@@ -183,7 +183,7 @@ class RunningCommand {
     const { parts, execution, outcomes } = this.#job
     const { member, loaded, keyed } = this.#admitted
     this.#context?.end()
-    const refused = loaded.definition.hasTables ? tableRefusalIn(error) : undefined
+    const refused = undoingReasonOf(error)
     if (refused !== undefined) {
       outcomes.refused("StateUnsupported", undoneDetailOf({ message: refused }))
       return this.#settle("void")
@@ -202,8 +202,8 @@ class RunningCommand {
 
   /**
    * Finishes a command after its outcome has been written. Restores the actor's earlier state if the command
-   * failed and the class asks for rollback, or if it is `"void"`: it has overflowed the stack, or a table has refused
-   * its write. Caches the outcome if the call has an idempotency key. Finally
+   * failed and the class asks for rollback, or if it is `"void"`: it has overflowed the stack, or ended in an
+   * `undoingError`. Caches the outcome if the call has an idempotency key. Finally
    * ends the command's timing and tracing.
    */
   #settle(how: "ended" | "void"): void {

@@ -160,11 +160,11 @@ class Transaction {
   differenceFrom(other: Transaction): string | undefined {
     if (!isDeepStrictEqual(this.actions, other.actions)) return "sent different messages or events"
     const isSame = ({ target, key, actor }: Draft, index: number): boolean => {
-      const [twin, { form }, visited] = [other.drafts[index], target.member, new Set<object>()]
+      const [twin, { form }] = [other.drafts[index], target.member]
       if (twin === undefined || !isOf(twin, target, key)) return false
       if (actor === undefined || twin.actor === undefined) return actor === twin.actor
-      const state = encodedStateOf(actor, form, { visited })
-      return !(state instanceof Unsupported) && hasState(twin.actor, state, form, { visited })
+      const state = encodedStateOf(actor, form)
+      return !(state instanceof Unsupported) && hasState(twin.actor, state, form)
     }
     const areSame = this.drafts.length === other.drafts.length && this.drafts.every(isSame)
     return areSame ? undefined : "left different states"
@@ -198,11 +198,10 @@ class Transaction {
       : undefined
     const isCompared = member.kind === "query" && this.#host.beginCheck !== undefined
     const before = isCompared ? encodedStateOf(copy, member.form) : undefined
-    const resident = new ResidentActor(target.residents, key, copy)
     position.transaction = { totals: this.#totals, call: (call) => this.#call(frame, call) }
     invoker.pages = pages
     this.#running = frame
-    invoker.run(writer, target, resident, args, position)
+    invoker.run(writer, target, new ResidentActor(target.residents, key, copy), args, position)
     this.#running = undefined
     pages?.close()
     if (this.#failure !== undefined || !isSuccessOutcomeAtOffset(writer, start)) {
@@ -218,7 +217,7 @@ class Transaction {
       )
     if (member.kind === "query") return NO_ACTIONS
     const { actions } = invoker
-    const actor = isDeleting(actions) ? undefined : dataOf(target, resident, pages)
+    const actor = isDeleting(actions) ? undefined : dataOf(target, copy, pages)
     if (actor instanceof Unsupported) return refuse(new Refusal("StateUnsupported", undoneDetailOf(actor)))
     this.drafts.push({ target, key, actor, stored: from.stored })
     return actions
@@ -402,17 +401,18 @@ function isOf(one: Pick<Draft, "target" | "key">, { definition }: ResolvedMethod
   return one.key === key && one.target.definition === definition
 }
 
-/** Returns the state that a command has left, if it is data. Unlike an ordinary call's check, this one skips no field. */
+/**
+ * Returns a copy of the state that a command has left, if it is data. Work that the command has left behind, as after a
+ * forgotten `await`, then cannot change the actor.
+ */
 function dataOf(
   { definition }: ResolvedMethod,
-  resident: ResidentActor,
+  actor: object,
   pages: ActorPages | undefined,
 ): object | Unsupported {
-  const { actor } = resident
-  const problem = checkKeptState(definition, actor, definition.actorClass.prototype, resident, pages)
-  if (problem instanceof Unsupported) return problem
-  if (problem === undefined && resident.largeFields === undefined) return actor
-  const copy = copyState(actor, definition.values.wire)
+  const { actorClass, values } = definition
+  const problem = checkKeptState(definition, actor, actorClass.prototype, { largeFields: "all" }, pages)
+  const copy = problem instanceof Unsupported ? problem : copyState(actor, values.wire)
   return copy instanceof Unsupported ? copy : actorFromFields(definition, copy.fields)
 }
 

@@ -281,16 +281,28 @@ describe.each(["guarded", "checked"] as const)("a transaction with determinism: 
   })
 
   it("refuses context.call in a method without the option, and a handle outside its method", () => {
-    const { run } = bank()
-    const plain = (_: Account, context: ActorContext) => context.call(Account, "c").read()
-    expect(run(plain, "runAlone")).toMatchObject({ code: "TypeError" })
-    expect(run((_, context) => context.call(Account, "b").runAlone(script(plain)))).toEqual(
-      threw("TypeError"),
-    )
+    const { run, balances } = bank()
+    const plain = (self: Account, context: ActorContext) =>
+      self.withdraw(1) + context.call(Account, "c").read()
+    const forgotten = refused("StateUnsupported", "in the decorator of Account/runAlone")
+    expect([run(plain, "runAlone"), balances("a")]).toEqual([forgotten, [100]])
+    expect(run((_, context) => context.call(Account, "b").runAlone(script(plain)))).toEqual(forgotten)
     let kept = () => 0
     run((_, context) => void (kept = context.call(Account, "b").read))
     expect(() => kept()).toThrow("only by the method that has made it")
     expect(run(() => kept())).toEqual(threw("Error"))
+  })
+
+  it("keeps no change that a callee makes after its end", async () => {
+    const { run, balances } = bank()
+    const late = script((self) => void Promise.resolve().then(() => self.balance++))
+    run((_, context) => context.call(Account, "b").runAlone(late))
+    await Promise.resolve()
+    expect(balances("b")).toEqual([100])
+  })
+
+  it("takes no argument in place of its context", () => {
+    expect(bank().call("a", "transfer", "b", 1, {})).toMatchObject({ detail: "expected 2 arguments, got 3" })
   })
 
   it("checks the tag with one partition, also in a callee's calls", () => {

@@ -6,7 +6,7 @@ import {
   Malformed,
   Table,
   type TableKey,
-  tableRefusalIn,
+  undoingReasonOf,
   valueClass,
 } from "@lockstep/core"
 import { describe, expect, expectTypeOf, it } from "vitest"
@@ -32,7 +32,7 @@ function refusalOf(write: () => unknown): string | undefined {
   try {
     write()
   } catch (error) {
-    return tableRefusalIn(error)
+    return undoingReasonOf(error)
   }
   return undefined
 }

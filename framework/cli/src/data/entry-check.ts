@@ -5,7 +5,7 @@ import {
   NO_VALUES,
   Table,
   type TableKey,
-  tableRefusalIn,
+  undoingReasonOf,
   ValueTag,
 } from "@lockstep/core"
 import { CALL_ENTRIES_MAX, type EncodedEntry } from "./entry-spool.ts"
@@ -29,7 +29,7 @@ export class EntryCheck {
     try {
       this.#scratch.set(key, value).clear()
     } catch (cause) {
-      const problem = tableRefusalIn(cause)
+      const problem = undoingReasonOf(cause)
       throw problem === undefined ? cause : new BadValue(problem)
     }
     const bytes = encode(value, "value", NO_VALUES.wire)

@@ -271,7 +271,7 @@ function formatAction(action: Action): string {
     case "Delete":
       return "deletes the actor"
     case "Called":
-      return `calls ${action.type} ${JSON.stringify(action.key)} (${formatActions(action.actions)})`
+      return `calls a command of ${action.type} ${JSON.stringify(action.key)}${action.actions.length > 0 ? `, which (${formatActions(action.actions)})` : ""}`
   }
 }
 

@@ -5,6 +5,7 @@ import { contentsOf, EMPTY_TABLE, entriesIn, valueIn, withEntry } from "../table
 import { decodeKey, encodeKey, KEY_BYTES_MAX, keyBytesOf, keyRangeOf, type TableKey } from "../table/key.ts"
 import { type PageEntry, weightOf } from "../table/page.ts"
 import type { PageReader } from "../table/page-tree.ts"
+import { undoingError } from "../undoing-error.ts"
 import { readValue } from "./decoder.ts"
 import { writeValue } from "./encoder.ts"
 import { sharedTables, type TableSlot, tableSlotOf } from "./table-slot.ts"
@@ -85,7 +86,7 @@ export class Table<Key extends TableKey, Value> implements Iterable<[Key, DeepRe
     const byKey = new Map<string, string>()
     for (const entry of entries) {
       if (!Array.isArray(entry))
-        throw refusal("new Table() takes pairs of a key and a value: pass array.entries()")
+        throw undoingError("new Table() takes pairs of a key and a value: pass array.entries()")
       byKey.set(...encodeEntry(this.#slot, entry[0], entry[1]))
     }
     if (byKey.size > 0) this.#slot.contents = contentsOf([...byKey].toSorted(([a], [b]) => (a < b ? -1 : 1)))
@@ -200,18 +201,6 @@ export function decodeTableValue(text: string, form: ValueForm): unknown {
   return readValue(new ByteReader(Buffer.from(text, "latin1")), form, 0)
 }
 
-/** Returns the reason why a table has refused a write, if this is its error. Runs no user code. */
-export function tableRefusalIn(error: unknown): string | undefined {
-  return isNativeError(error) ? Object.getOwnPropertyDescriptor(error, REFUSAL)?.value : undefined
-}
-
-const { isNativeError } = process.getBuiltinModule("node:util").types
-const REFUSAL = Symbol.for("lockstep/table-refusal")
-
-function refusal(reason: string): TypeError {
-  return Object.defineProperty(new TypeError(reason), REFUSAL, { value: reason })
-}
-
 const VALUE_BYTES_MAX = 64 * 1024
 /** A table's pages are deleted in one step, which this limit keeps short. */
 const PAGE_COUNT_MAX = 250_000
@@ -219,17 +208,17 @@ const NO_KEY = "a table's key must be a finite number, a well-formed string, or 
 
 function encodeEntry(slot: TableSlot, key: unknown, value: unknown): PageEntry {
   const text = encodeKey(key)
-  if (text === undefined) throw refusal(NO_KEY)
+  if (text === undefined) throw undoingError(NO_KEY)
   if (keyBytesOf(text) > KEY_BYTES_MAX)
-    throw refusal(`a table's key has ${keyBytesOf(text)} bytes, but the limit is ${KEY_BYTES_MAX}`)
-  if (value === undefined) throw refusal("a table's value is undefined: use null, or delete the entry")
+    throw undoingError(`a table's key has ${keyBytesOf(text)} bytes, but the limit is ${KEY_BYTES_MAX}`)
+  if (value === undefined) throw undoingError("a table's value is undefined: use null, or delete the entry")
   return [text, encodeValue(value, formOf(slot))]
 }
 
 function checkRoom(slot: TableSlot, [key, value]: PageEntry): void {
   const isFull = (slot.contents.tree?.pageCount ?? 0) >= PAGE_COUNT_MAX
   if (isFull && value.length > (valueIn(slot.contents, pagesOf(slot), key)?.length ?? 0))
-    throw refusal(
+    throw undoingError(
       `a table has reached its limit of ${PAGE_COUNT_MAX} pages, about 1 GB: delete entries, or divide them among several tables or actors`,
     )
 }
@@ -239,7 +228,7 @@ function write(slot: TableSlot, entry: PageEntry): void {
   if (contents === slot.contents) return
   const { binding } = slot
   const exceeded = typeof binding === "object" && binding.charge(weightOf(entry), contents.tree?.id, leaf)
-  if (exceeded) throw refusal(exceeded)
+  if (exceeded) throw undoingError(exceeded)
   slot.contents = contents
 }
 
@@ -254,9 +243,9 @@ function encodeValue(value: unknown, form: ValueForm): string {
   } catch (cause) {
     if (isStackOverflow(cause)) throw cause
     if (!(cause instanceof TooLong))
-      throw refusal(`a table's value${cause instanceof Unsupported ? cause.message : ` ${UNREADABLE}`}`)
+      throw undoingError(`a table's value${cause instanceof Unsupported ? cause.message : ` ${UNREADABLE}`}`)
   }
-  throw refusal(
+  throw undoingError(
     `a table's value exceeds the limit of ${VALUE_BYTES_MAX} bytes: divide it among several entries`,
   )
 }

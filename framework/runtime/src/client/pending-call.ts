@@ -193,7 +193,8 @@ function refusalErrorOf(
         tookEffect: "no",
       })
     case "Forbidden":
-      return new Forbidden(describeCallee(callee), detail)
+      // Only a transaction is undone by this refusal, and no other caller would fare better.
+      return new Forbidden(describeCallee(callee), detail, isUndone && "; add the sender to that list")
     case "SessionExpired":
     case "NumberReused":
       return new SessionExpired(describeCallee(callee))
@@ -208,11 +209,14 @@ function refusalErrorOf(
       const effect = isKept ? kept : "The actor's state is unchanged."
       // Replicas of all versions vote on the detail, so only the client can adapt its wording.
       const queryDetail = detail.replace(/^the command /, "the query ")
+      const commandDetail = isUndone
+        ? detail.replace("the command was executed, but its", "the command was undone, because its")
+        : detail
       return new ActorError({
         code: reason,
         data: detail,
         isDefect: isDefect(reason),
-        message: `${describeCallee(callee)}: ${reason}: ${callee.member.kind === "query" ? queryDetail : `${detail}. ${effect}`}`,
+        message: `${describeCallee(callee)}: ${reason}: ${callee.member.kind === "query" ? queryDetail : `${commandDetail}. ${effect}`}`,
         tookEffect: isKept ? "yes" : "no",
       })
     }
