@@ -176,6 +176,11 @@ describe("a decorated method", () => {
     expectTypeOf<ActorClient<Counter>["good"]>().toEqualTypeOf<(step?: number) => Promise<number>>()
   })
 
+  it("may be generic under a standard decorator", () => {
+    const context = { kind: "method", name: "first", static: false, private: false, metadata: {} } as const
+    expectTypeOf(Command()(<Item>(items: Array<Item>) => items.at(0), context)).toBeVoid()
+  })
+
   it("must be synchronous if every replica executes it, and may be asynchronous if only one does", () => {
     const everywhere = {
       kind: "test",
