@@ -16,6 +16,14 @@ pin({ mode: "state-machine", tables: true }, [
   [100_366, "a replica that resets just before an upgrade leaves probation, so that the upgrade can finish"],
 ])
 
+pin({ mode: "new-builds", transactions: true }, [
+  [89_102_738, "explains an error by a fault that begins just before the world ends"],
+])
+
+pin({ mode: "new-builds", transactions: true, stuckCalls: true }, [
+  [89_103_126, "the oracle reviews the open runs when the build changes"],
+])
+
 pin({ mode: "state-machine", stuckCalls: true }, [
   [29467, "a replica keeps a raised limit when its build takes over"],
   [11474, "a takeover ignores the previous build's later checkpoints"],

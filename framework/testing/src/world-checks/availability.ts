@@ -107,8 +107,8 @@ export class AvailabilityChecker {
 
   #sample(): void {
     const { schedule, callers, isOver } = this.#world
+    this.#noteOutages() // a fault may have begun and ended since the last sample before the end
     if (isOver) return
-    this.#noteOutages()
     const { nowMs } = schedule
     for (const { name, waitingSinceMs = nowMs } of callers)
       if (

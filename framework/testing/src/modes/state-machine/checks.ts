@@ -205,10 +205,14 @@ function definitionsAt(run: StateMachineRun): ((seq: number) => DefinitionsAtPos
   const activations = activationsOf(run)
   const definitionsOf = (activation: BuildActivation | undefined): ReadonlyMap<string, ActorDefinition> =>
     builds[buildNumberOf(activation?.build.digest)] ?? definitions
-  return (seq) => ({
-    executing: definitionsOf(activations.findLast(({ since }) => since < seq)),
-    active: definitionsOf(activations.findLast(({ at }) => at <= seq)),
-  })
+  return (seq) => {
+    const active = activations.findLast(({ at }) => at <= seq)
+    return {
+      executing: definitionsOf(activations.findLast(({ since }) => since < seq)),
+      active: definitionsOf(active),
+      activeDigest: active?.build.digest,
+    }
+  }
 }
 
 /**

@@ -1,5 +1,6 @@
 import { type ActorDefinition, type CommandObserver, copyOfActor, CURRENT_RULES } from "@lockstep/actor"
 import {
+  type Digest,
   type Entry,
   type Envelope,
   GroupName,
@@ -46,6 +47,7 @@ export class ReferenceMessaging {
     readonly genesis: Roster
     readonly quorum: number
     readonly gate: ExecutionGate
+    readonly activeBuild: () => Digest | undefined
     readonly handle: (delivery: Delivery, seq: number) => DeliveryResult
     readonly actorOf: (actor: { readonly type: string; readonly key: string }) => object | undefined
   }) {
@@ -55,6 +57,7 @@ export class ReferenceMessaging {
       ...place,
       definitions,
       quorum,
+      activeBuild: options.activeBuild,
       replicatedQuarantine: () => options.gate.quarantine,
     })
     this.#quorum = quorum

@@ -19,6 +19,7 @@ import {
   type ClientId,
   decode,
   decodeEnvelope,
+  type Digest,
   type Entry,
   encode,
   type Envelope,
@@ -84,6 +85,8 @@ export interface DefinitionsAtPosition {
   readonly executing: ReadonlyMap<string, ActorDefinition>
   /** The build that was active at the entry. It answers the eventual reads of that position. */
   readonly active: ReadonlyMap<string, ActorDefinition>
+  /** The digest of that build. A new one reviews the open runs, which counts as executions. */
+  readonly activeDigest: Digest | undefined
 }
 
 /**
@@ -161,6 +164,7 @@ export class ReferenceExecutor {
         ...options,
         definitions,
         gate: options.verdicts.gate,
+        activeBuild: () => options.definitionsAt?.(options.verdicts.gate.seq).activeDigest,
         handle: (delivery, seq) => this.#handle(delivery, seq),
         actorOf: (actor) => this.actorOf(actor),
       })
