@@ -94,6 +94,10 @@ pin({ mode: "new-builds", stuckCalls: true }, [
   [71_002_275, "a takeover starts again if a pending write replaces rows that its download has counted on"],
 ])
 
+pin({ mode: "splits", stuckCalls: true, transactions: true }, [
+  [89_103_632, "keeps the proof of a voter that has stopped before it read its own latest statement"],
+])
+
 pin({ mode: "slow-cutover" }, [
   [138_518_001_372, "lets calls wait while the surge voter that the new build needs is paused"],
 ])

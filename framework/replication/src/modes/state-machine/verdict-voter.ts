@@ -20,7 +20,9 @@ import { NO_EXECUTION, REPLICAS_MAX } from "./verdict-entries.ts"
 
 /** An entry that has not appeared in the log is sent again after this many ticks. */
 const RETRY_TICKS = 2
-const WRITERS_MAX = 8
+const WRITERS_MAX = 16
+/** With the position of an acknowledged append, this name stands for the writers of all statements up to there. */
+const UP_TO = "up to "
 
 /** No earlier incarnation has released an entry from `from` on, if one of `writers` has the latest statement. */
 interface Proof {
@@ -85,6 +87,8 @@ export class VerdictVoter {
   appended(seq: number): void {
     if (seq + 1 >= this.#acknowledgedFrom) return
     this.#acknowledgedFrom = seq + 1
+    // This incarnation may stop before it has read the latest statement, and so cannot name its writer.
+    if (!this.#isMasked) this.#addWriter(`${UP_TO}${seq}`)
     this.#prove(this.#inherited)
   }
 
@@ -95,15 +99,19 @@ export class VerdictVoter {
   checkProofs(tally: VerdictTally): void {
     const own = tally.statementOf(this.#replica)
     if (this.#isMasked || own === undefined || this.#gate.writers.includes(own.incarnation)) return
-    this.#gate.writers = this.#gate.writers.toSpliced(1, 0, own.incarnation).slice(0, WRITERS_MAX)
+    this.#addWriter(own.incarnation)
     const unreleasedFrom = own.isProven && tally.stands(own) ? own.execution.seq : Infinity
     this.#prove(
       this.#inherited.map((proof) =>
         proof.writers.includes(own.incarnation)
           ? proof
-          : { ...proof, from: Math.max(proof.from, unreleasedFrom) },
+          : { ...proof, from: Math.max(proof.from, Math.min(unreleasedFrom, acknowledgedAfter(own, proof))) },
       ),
     )
+  }
+
+  #addWriter(name: string): void {
+    this.#gate.writers = this.#gate.writers.toSpliced(1, 0, name).slice(0, WRITERS_MAX)
   }
 
   #prove(inherited: ReadonlyArray<Proof>): void {
@@ -263,6 +271,12 @@ export class VerdictVoter {
   stackOf({ type, member }: { readonly type: string; readonly member: string }): string | undefined {
     return this.#stacks.get(`${type}/${member}`)
   }
+}
+
+/** Returns the position after a proof's first append that follows the statement. No later incarnation has released anything. */
+function acknowledgedAfter({ at }: Statement, { writers }: Proof): number {
+  const appends = writers.filter((one) => one.startsWith(UP_TO)).map((one) => Number(one.slice(UP_TO.length)))
+  return Math.min(...appends.filter((seq) => seq >= at)) + 1
 }
 
 const UNKNOWN_CALL = {
