@@ -631,7 +631,7 @@ describe("a transaction in a crowded heap", () => {
     )
     const keyed = () => stage.send(Account, "a", "deposit", encode({ args: [1], key: "k" }))
     const visiting = script((_, context) =>
-      Array.from({ length: 40 }, (_, i) => context.call(Account, `b${i}`).deposit(1)).at(0),
+      Array.from({ length: 40 }, (__, i) => context.call(Account, `b${i}`).deposit(1)).at(0),
     )
     keyed()
     expect([1, 2, 3].map(() => stage.callKey(Account, "a", "run", visiting))).toEqual(

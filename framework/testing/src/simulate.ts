@@ -150,7 +150,7 @@ export class SimulationFailed extends Error {
  * dead letter fails the simulation unless `allowedDeadLetters` lists its code.
  *
  * With transactions, the calls must be strictly serializable: one order must explain the results of all actors. That
- * check is skipped if a method reads the time, randomness or its caller. The invariants must hold for each callee when
+ * check is skipped if a method reads the time, randomness or its caller, and with messaging. The invariants must hold for each callee when
  * the transaction ends. A refused call, such as one to an actor that is running, fails the simulation.
  *
  * Workflows run with the replacements in `effects`, and the clock jumps over their waits. A failed compensation, a

@@ -131,9 +131,10 @@ describe("simulate() with transactions", { timeout: 120_000 }, () => {
     )
   })
 
-  it("fails at a call that the replicas refuse", () => {
-    expect(() => simulate(Account, { commands: [(account) => account.payItself()], seeds: 1 })).toThrow(
-      /no command is rejected.*already running/,
+  it("fails at a call that the replicas refuse, and shows the calls that have led to it", () => {
+    const mixed: Commands = [...commands, (account) => account.payItself()]
+    expect(() => simulate(Account, { commands: mixed, seeds: 1 })).toThrow(
+      /no command is rejected.*already running.*payItself\(\) → threw InvalidArgument\n[^\n]*state of actor/s,
     )
   })
 })

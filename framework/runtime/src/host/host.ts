@@ -146,14 +146,12 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     await connection.close()
   }
   try {
-    checkTransactionScopes(options.actors, { ...options.create, partitions: options.create?.partitions ?? 1 })
     const group = await joinGroup(connection, options, (detail) =>
       onEvent({ event: "group-differs", detail }),
     )
     checkSigningKey(connection.key, group, `replica-${replica}`)
     checkMayHost(group, options)
     checkRoomForMessages(options.actors, group, connection)
-    checkTransactionScopes(options.actors, group)
     const uses = options.actors.flatMap((one) => validatedReplicationModeOf(one, group).uses)
     const known = new KnownGroup(connection, group)
     const shared = await completeSetup({ connection, group, replica, options, ahead }, onEvent)
@@ -404,6 +402,7 @@ function checkMayHost(group: GroupDescriptor, { actors, replica, standby }: Host
   const kind = group.createdFor?.mode
   const misfit = actors.find((actorClass) => kind !== undefined && defineActor(actorClass).mode.kind !== kind)
   if (misfit !== undefined) throw changedModeError(misfit, group.group, kind)
+  checkTransactionScopes(actors, group)
   if (standby !== true) checkReplicaIsListed(group, ReplicaId(replica))
 }
 
@@ -454,12 +453,13 @@ function createOrDescribeGroup(
   const group = GroupName(options.group)
   const safety = { environment: options.environment ?? currentEnvironment(), accept: options.accept ?? [] }
   if (options.create === undefined) return describeGroup(connection, group, safety)
-  const { checkpointEveryBatches } = options.create
+  const { checkpointEveryBatches, partitions = 1, tags } = options.create
+  checkTransactionScopes(options.actors, { partitions, tags }) // the partitions could not be merged again
   return createGroup(connection, {
     group,
     replicas: parseReplicaIds(options.create.replicas),
-    partitions: options.create.partitions ?? 1,
-    tags: options.create.tags,
+    partitions,
+    tags,
     checkpointEveryBatches: checkpointEveryBatches ?? CHECKPOINT_EVERY_BATCHES,
     log: { ...DEVELOPMENT_LOG_SETTINGS, ...options.create.log },
     ...safety,

@@ -1,10 +1,4 @@
-import {
-  type CallerIdentityMode,
-  type ExecutionResult,
-  type QuarantinedMethod,
-  usesMessaging,
-  supervise,
-} from "@lockstep/actor"
+import { type ExecutionResult, type QuarantinedMethod, usesMessaging, supervise } from "@lockstep/actor"
 import {
   invariant,
   type Partition,
@@ -132,15 +126,8 @@ export class ReplicaHost {
       this.#claims = createSpanClaims(connection, place, this.#currentStatus)
     const executed = { mode, definitions, build: build.digest, traceKeys, share: this.#share, ...place }
     const tracer = new ExecutionTracer(executed, replications)
-    const callers = (): CallerIdentityMode => this.#parts.callers
-    const observer = new ExecutionObserver(tracer, {
-      ...started,
-      place,
-      traceKeys,
-      callers,
-      onEvent,
-      onCall: (index, callee) => this.#parts.inspection.witness?.called(index, callee),
-    })
+    const parts = (): ReplicaComponents => this.#parts
+    const observer = new ExecutionObserver(tracer, { ...started, place, traceKeys, parts, onEvent })
     this.#largeActors = createLargeActorReporter(started, mode, onEvent)
     const listener = { onInput, onEvent, status: this.#currentStatus }
     this.#parts = new ReplicaComponents(started, { mode, observer, replications }, listener)

@@ -37,10 +37,14 @@ interface ExecutionObserverOptions {
   readonly environment: Environment
   readonly traceKeys: boolean
   readonly activity: ActivityRecorder
-  readonly callers: () => CallerIdentityMode
+  /** Returns the parts of the replica, which are created after its observer. */
+  readonly parts: () => {
+    readonly callers: CallerIdentityMode
+    readonly inspection: {
+      readonly witness: { called(index: number, callee: CommandIdentity): void } | undefined
+    }
+  }
   readonly onEvent: (event: HostEvent) => void
-  /** Receives each callee of the transaction at `index` of the running batch. */
-  readonly onCall?: (index: number, callee: Pick<CommandIdentity, "type" | "key">) => void
 }
 
 const STACK_LENGTH_MAX = 8192
@@ -98,7 +102,7 @@ export class ExecutionObserver implements CommandObserver {
   }
 
   beginCall(call: CommandIdentity, index: number | undefined): CommandTraceHandle | undefined {
-    if (index !== undefined) this.#options.onCall?.(index, call)
+    if (index !== undefined) this.#options.parts().inspection.witness?.called(index, call)
     const spans = running && this.#tracer.beginCall(call, running.spans)
     return spans && new Execution(spans, undefined, running)
   }
@@ -234,7 +238,7 @@ export class ExecutionObserver implements CommandObserver {
     { type, member, key, client, message }: CommandIdentity,
     found: { readonly id: string; readonly timeMs: number; readonly context: Context | undefined },
   ): ExecutionIdentity {
-    const name = this.#options.callers() === "named" ? callerNameOfClientId(client) : undefined
+    const name = this.#options.parts().callers === "named" ? callerNameOfClientId(client) : undefined
     return {
       id: found.id,
       timeMs: found.timeMs,

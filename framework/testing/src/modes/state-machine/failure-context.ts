@@ -19,6 +19,7 @@ export function describeCallsBeforeFailure(run: StateMachineRun): ReadonlyArray<
   )
   const actor = reference.broken[0] ??
     failedHandler ??
+    reference.steps.find(({ isRefused }) => isRefused) ??
     reference.steps.at(-1) ?? { type: "", key: "", seq: 0 }
   const { type, key, seq } = actor
   const preceding = reference.steps.filter(

@@ -77,6 +77,8 @@ interface ReferenceStep {
   /** Undefined for a client's call. */
   readonly sender: string | undefined
   readonly output: CallOutput
+  /** True for a transaction that replicas refuse. */
+  readonly isRefused?: boolean
 }
 
 /** The class definitions at one position of a log whose build changes. */
@@ -415,6 +417,7 @@ export class ReferenceExecutor {
       args,
       sender,
       output: result.output,
+      isRefused: result.refusal !== undefined,
     })
     return result
   }
