@@ -18,7 +18,7 @@ export interface RunningExecution extends Execution, ActorCall {
    * has passed. Undefined if the replica knows no such position.
    */
   readonly provenFrom: number | undefined
-  /** The latest incarnations that `provenFrom` accounts for. Default: none. */
+  /** The latest incarnations that `provenFrom` accounts for, by name or by an append that has followed them. Default: none. */
   readonly writers?: ReadonlyArray<string> | undefined
 }
 

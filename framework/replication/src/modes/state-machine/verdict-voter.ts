@@ -94,7 +94,8 @@ export class VerdictVoter {
 
   /**
    * Drops the proofs that an old copy of the disk has brought back. With a quorum of one, an incarnation writes a
-   * statement before it releases anything, so a proof is outdated if the log has one by an unknown writer.
+   * statement before it releases anything, so a proof is outdated if the log has one by an unknown writer. It
+   * still holds from its first acknowledged append after that statement.
    */
   checkProofs(tally: VerdictTally): void {
     const own = tally.statementOf(this.#replica)
