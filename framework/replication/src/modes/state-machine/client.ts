@@ -264,11 +264,15 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     this.#session.unsent.intervalMs = this.#pacer.intervalMs
     const pending = this.#session.inFlight.get(token) ?? this.#session.undecided.get(token)
     if (pending === undefined) return
-    // The backoff of openings spares a slow log. Once the log has one, only its votes can be missing.
-    if (pending.kind === "opening")
-      pending.deadlineMs = Math.min(pending.deadlineMs, nowMs + 2 * this.#pacer.retryMs)
     pending.ackedSeq ??= seq
     pending.unconfirmed = false
+    this.#endOpeningBackoff(pending, nowMs)
+  }
+
+  /** The backoff of openings spares a slow log. Once the log has one, only its votes can be missing. */
+  #endOpeningBackoff(pending: PendingBatch<Call>, nowMs: number): void {
+    if (pending.kind === "opening" && pending.isOrdered)
+      pending.deadlineMs = Math.min(pending.deadlineMs, nowMs + 2 * this.#pacer.retryMs)
   }
 
   #appendRefused(token: number, detail: string, nowMs: number): void {
@@ -315,7 +319,7 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     if (received.vote.part + 1 < received.vote.parts) this.#partMs = nowMs
     switch (pending.ballot.standing._tag) {
       case "Waiting":
-        return
+        return this.#endOpeningBackoff(pending, nowMs)
       case "Impossible":
         return this.#session.giveUp(pending, this.#diverged)
       case "Decided": {

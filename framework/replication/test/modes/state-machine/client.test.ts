@@ -206,6 +206,23 @@ describe("a state machine client", () => {
     expect(value(call)).toBe(1)
   })
 
+  it("replaces an opening soon if only unequal votes show that the log has it", () => {
+    const w = world({ deadlineMs: 60_000 })
+    const call = w.client.issue("add", "a", 1)
+    w.client.flush()
+    for (let i = 0; i < 160; i++) w.tick(100)
+    // The log stores two copies of the latest opening, and acknowledges neither.
+    const { bytes } = w.network.toLog.splice(0).at(-1)!
+    w.put(bytes)
+    w.put(bytes)
+    for (const name of w.names) w.read(name)
+    w.vote(0) // r0, on the first copy
+    w.vote(2) // r1, on the second
+    w.network.toClient.length = 0
+    w.advance(2100)
+    expect(value(call)).toBe(1)
+  })
+
   it("requests missing votes instead of resending a confirmed entry", () => {
     const w = opened()
     const call = w.client.issue("add", "a", 1)
