@@ -1,7 +1,8 @@
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { openConnection } from "@lockstep/nats"
+import { setTimeout as sleep } from "node:timers/promises"
+import { LogUnavailable, openConnection } from "@lockstep/nats"
 import { collectGroupStatus } from "@lockstep/operator/readers"
 import { candidateBuildOf } from "@lockstep/runtime"
 import {
@@ -18,6 +19,7 @@ import {
 import { startServer } from "lockstep/develop"
 import { afterAll, beforeAll, expect, it, vi } from "vitest"
 import type { Deployment } from "../src/deployment/deployment.ts"
+import { runGate } from "../src/upgrade/gate.ts"
 import { checkLeavingClasses } from "../src/upgrade/moved-classes.ts"
 import { replayOpenRuns } from "../src/upgrade/open-runs.ts"
 import { type GroupUpgrade, knownClassesOf } from "../src/upgrade/plan.ts"
@@ -60,7 +62,8 @@ beforeAll(async () => {
   upgradeTo = async (...actors) => {
     const parts = {
       connection,
-      manifest: { group: "main" },
+      forbidden: new Set(),
+      manifest: { group: "main", folder: dataDir },
       names: ["r0"],
       classes: { actors, mode },
       timeoutMs: 30_000,
@@ -167,5 +170,47 @@ it("a transaction is refused if its scope does not fit the running group, whatev
   const before = { ...group.before, rosters: [...group.before.rosters, ...group.before.rosters] }
   await expect(checkClassChanges({ ...group, before }, { old: undefined, project })).rejects.toThrow(
     'this build has Teller.book, but a "group" transaction needs a group with one partition, and this one has 2. Nothing was changed.',
+  )
+})
+
+const GATE = { accept: [], old: undefined, watchMs: 0, minCalls: 0 }
+
+/** Returns a group whose survey for the gate ends after `answered`. */
+function surveyedAfter(answered: () => Promise<unknown>, group: GroupUpgrade): GroupUpgrade {
+  const waitFor: Deployment["waitFor"] = async (obstaclesIn) => {
+    await answered()
+    expect(obstaclesIn(group.before)).toEqual([])
+    return undefined
+  }
+  return { ...group, deployment: Object.assign(Object.create(group.deployment), { waitFor }) }
+}
+
+it("replays no group's log while another group's request waits, which a long replay would time out", async () => {
+  const events: Array<string> = []
+  @Replicated({ ...SETTINGS, name: "Till" })
+  class NewTill {
+    @Command()
+    open(): void {
+      events.push("replayed")
+    }
+  }
+  const group = await upgradeTo(NewTill, Order)
+  const groups = [0, 1000].map((ms) =>
+    surveyedAfter(() => sleep(ms).then(() => events.push("answered")), group),
+  )
+  await warningsOf(() => runGate(groups, GATE))
+  expect(events.join(" ")).toMatch(/^answered answered( replayed)+$/)
+})
+
+it("does not say that a failed read of the gate may have taken effect", async () => {
+  const lost = new LogUnavailable(
+    "n0",
+    "timeout",
+    "Check the NATS server logs.",
+    "The request may have taken effect.",
+  )
+  const group = surveyedAfter(() => Promise.reject(lost), await upgradeTo(Till, Order))
+  await expect(warningsOf(() => runGate([group], GATE))).rejects.toThrow(
+    /^could not compare the new build with the running one: cannot use NATS at n0 \(timeout\)\. Nothing was changed\.$/,
   )
 })

@@ -4,11 +4,11 @@ import {
   votingPartitionsOf,
   mayErase,
 } from "@lockstep/operator/readers"
-import { errorMessageOf, formatCountOf } from "@lockstep/operator/text"
+import { formatCountOf } from "@lockstep/operator/text"
 import type { CandidateBuild } from "@lockstep/runtime"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
-import { type GroupUpgrade, refusal } from "./plan.ts"
+import { type GroupUpgrade, reasonOf, refusal } from "./plan.ts"
 
 const NAMED_MAX = 5
 
@@ -36,7 +36,7 @@ export async function checkErasures(group: GroupUpgrade, running: CandidateBuild
     }
   } catch (cause) {
     throw refusal(
-      `${label}could not tell whether the upgrade would erase an actor: ${errorMessageOf(cause)}`,
+      `${label}could not tell whether the upgrade would erase an actor: ${reasonOf(cause)}`,
       "run the same command again, or skip this check with --accept-erasure",
     )
   }

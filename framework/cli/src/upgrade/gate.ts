@@ -1,9 +1,9 @@
 import { inspect } from "node:util"
 import { type Action, WrongBuild } from "@lockstep/actor"
 import { decode, GroupName, type Outcome, Partition } from "@lockstep/core"
-import { describeGroup } from "@lockstep/nats"
+import { describeGroup, type GroupDescriptor } from "@lockstep/nats"
 import { PreUpgradeCheckRunner, readCertificates } from "@lockstep/operator"
-import { Failure, errorMessageOf } from "@lockstep/operator/text"
+import { Failure } from "@lockstep/operator/text"
 import type { OutcomeDifference, BuildVerifierStatus } from "@lockstep/replication"
 import { type CandidateBuild, until, TrialOverrun, partitionReportIn } from "@lockstep/runtime"
 import type { Deployment } from "../deployment/deployment.ts"
@@ -12,7 +12,14 @@ import { hasMessaging } from "../manifest/links.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { checkErasures } from "./erasure-check.ts"
 import { replayOpenRuns } from "./open-runs.ts"
-import { type GroupUpgrade, leavingClassesOf, permanentVotersOf, refusal, stuckRefusal } from "./plan.ts"
+import {
+  type GroupUpgrade,
+  leavingClassesOf,
+  permanentVotersOf,
+  reasonOf,
+  refusal,
+  stuckRefusal,
+} from "./plan.ts"
 import { loadRunningBuild } from "./running-build.ts"
 
 export interface GateOptions {
@@ -30,6 +37,9 @@ export interface GateOptions {
 }
 
 interface BuildComparisonOptions extends GateOptions {
+  readonly descriptor: GroupDescriptor
+  /** The position from which each partition's log is read. */
+  readonly startPositions: ReadonlyArray<number>
   /** The code that the voters run now, if this machine has it. */
   readonly stated: CandidateBuild | undefined
   /** That code's version of each workflow. */
@@ -59,15 +69,16 @@ export async function runGate(groups: ReadonlyArray<GroupUpgrade>, options: Gate
   }
   // A run that does not match would also cause different results, which hide the cause.
   for (const [group] of gated) await replayOpenRuns(group, options.accept)
-  const comparisons = gated.map(([group, stated]) =>
-    compareBuilds(group, {
-      ...options,
-      stated,
-      workflows: runningWorkflowsOf(group),
-      leaving: leavingClassesOf(group),
-    }),
+  // A replay can block this process for seconds, and time out another group's requests, so all requests come first.
+  const prepared = gated.map(async ([group, stated]) => ({
+    group,
+    comparison: await prepareComparison(group, stated, options).catch(refuseComparison(group)),
+  }))
+  await Promise.allSettled(prepared)
+  const comparisons = (await Promise.all(prepared)).map(({ group, comparison }) =>
+    compareBuilds(group, comparison),
   )
-  await Promise.allSettled(comparisons) // no comparison may outlive the connection
+  await Promise.allSettled(comparisons) // nothing may outlive the connection
   // This comes late, because callers go on. It explains a difference in results, so it is reported first.
   if (options.acceptErasure !== true) for (const [group, stated] of gated) await checkErasures(group, stated)
   const compared = sum(await Promise.all(comparisons))
@@ -80,6 +91,38 @@ export async function runGate(groups: ReadonlyArray<GroupUpgrade>, options: Gate
     `only ${compared} calls could be compared, but --min-calls is ${options.minCalls}`,
     `get more calls to compare: ${past}wait longer for live calls with --watch <seconds>. To upgrade without a minimum, pass --min-calls 0`,
   )
+}
+
+async function prepareComparison(
+  group: GroupUpgrade,
+  stated: CandidateBuild | undefined,
+  options: GateOptions,
+): Promise<BuildComparisonOptions> {
+  const { deployment } = group
+  return {
+    ...options,
+    startPositions: await findStartPositions(deployment),
+    descriptor: await describeGroup(deployment.connection, GroupName(deployment.manifest.group)),
+    stated,
+    workflows: runningWorkflowsOf(group),
+    leaving: leavingClassesOf(group),
+  }
+}
+
+function refuseComparison({ label }: GroupUpgrade): (cause: unknown) => never {
+  return (cause) => {
+    if (cause instanceof TrialOverrun) throw stuckRefusal(label, cause)
+    throw cause instanceof WrongBuild
+      ? new Failure(
+          "refused",
+          `${label}replicas would refuse to start with this build: ${cause.message}`,
+          "fix the code, then run the same command again",
+        )
+      : refusal(
+          `${label}could not compare the new build with the running one: ${reasonOf(cause)}`,
+          "check lockstep status, then run the same command again",
+        )
+  }
 }
 
 function runningWorkflowsOf({ before }: GroupUpgrade): BuildComparisonOptions["workflows"] {
@@ -96,27 +139,13 @@ function hasBegun(group: GroupUpgrade): boolean {
 }
 
 /** Compares the builds in one group, and returns the number of compared calls. */
-async function compareBuilds(
-  { deployment, candidate, label }: GroupUpgrade,
-  options: BuildComparisonOptions,
-): Promise<number> {
+async function compareBuilds(group: GroupUpgrade, options: BuildComparisonOptions): Promise<number> {
+  const { deployment, candidate, label } = group
   if (options.stated === undefined && hasMessaging(candidate.actors))
     printStderr(
       `${label}Comparing only the results of calls. To compare messages, timers and events too, pass --old with the actors module that the replicas run now.`,
     )
-  const statuses = await runComparison(deployment, candidate, options).catch((cause: unknown) => {
-    if (cause instanceof TrialOverrun) throw stuckRefusal(label, cause)
-    throw cause instanceof WrongBuild
-      ? new Failure(
-          "refused",
-          `${label}replicas would refuse to start with this build: ${cause.message}`,
-          "fix the code, then run the same command again",
-        )
-      : refusal(
-          `${label}could not compare the new build with the running one: ${errorMessageOf(cause)}`,
-          "check lockstep status, then run the same command again",
-        )
-  })
+  const statuses = await runComparison(deployment, candidate, options).catch(refuseComparison(group))
   const findings = statuses.flatMap(({ methods }) => [...methods])
   const compared = sum(findings.map(([, found]) => found.compared))
   print(
@@ -140,12 +169,10 @@ async function runComparison(
   options: BuildComparisonOptions,
 ): Promise<ReadonlyArray<BuildVerifierStatus>> {
   const { connection, forbidden, manifest, timeoutMs } = deployment
-  const startPositions = await findStartPositions(deployment)
-  const group = await describeGroup(connection, GroupName(manifest.group))
-  const gates = startPositions.map(
+  const gates = options.startPositions.map(
     (from, index) =>
       new PreUpgradeCheckRunner(connection, candidate, {
-        group,
+        group: options.descriptor,
         partition: Partition(index),
         from,
         stated: options.stated,

@@ -1,11 +1,11 @@
 import { defineActors, formatRunId, type RunState } from "@lockstep/actor"
 import { findRuns, GroupOutboxes, OPEN_STATES } from "@lockstep/operator/readers"
-import { errorMessageOf, Failure, formatCount, formatCountOf } from "@lockstep/operator/text"
+import { Failure, formatCount, formatCountOf } from "@lockstep/operator/text"
 import { replayRun, type WorkflowCode } from "@lockstep/replication"
 import { type RunSummary, Trial, TrialOverrun } from "@lockstep/runtime"
 import { printable } from "../terminal.ts"
 import { print, printStderr } from "../subcommand.ts"
-import { type GroupUpgrade, refusal, stuckRefusal } from "./plan.ts"
+import { type GroupUpgrade, reasonOf, refusal, stuckRefusal } from "./plan.ts"
 
 /** A run whose history the new code does not follow. */
 export interface Mismatch {
@@ -35,7 +35,7 @@ export async function replayOpenRuns(group: GroupUpgrade, accept: ReadonlyArray<
   const { count, mismatches } = await replayAll(group).catch((cause: unknown) => {
     if (cause instanceof TrialOverrun) throw stuckRefusal(label, cause)
     throw refusal(
-      `${label}could not replay the open runs: ${errorMessageOf(cause)}`,
+      `${label}could not replay the open runs: ${reasonOf(cause)}`,
       "check lockstep status, then run the same command again",
     )
   })

@@ -1,5 +1,5 @@
 import { type ActorClass, defineActor } from "@lockstep/actor"
-import { UnknownGroup } from "@lockstep/nats"
+import { LogUnavailable, UnknownGroup } from "@lockstep/nats"
 import { blockerIn } from "@lockstep/operator"
 import {
   type GroupStatusSnapshot,
@@ -7,7 +7,7 @@ import {
   stuckCallsOf,
   throwIfBlocked,
 } from "@lockstep/operator/readers"
-import { Failure } from "@lockstep/operator/text"
+import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import {
   type CandidateBuild,
   candidateBuildOf,
@@ -186,6 +186,13 @@ function checkVoters(group: GroupUpgrade): void {
 
 export function refusal(why: string, next: string): Failure {
   return new Failure("refused", `${why}. Nothing was changed.`, next)
+}
+
+/** Says why a check could not run. A check only reads, so none of its requests has an effect. */
+export function reasonOf(cause: unknown): string {
+  return cause instanceof LogUnavailable
+    ? `cannot use NATS at ${cause.servers} (${cause.detail})`
+    : errorMessageOf(cause).replace(/\.$/, "")
 }
 
 export function stuckRefusal(label: string, { message }: TrialOverrun): Failure {
