@@ -9,6 +9,7 @@ import { measureCheckpointCost } from "./checkpoint-cost.ts"
 import { measureCodedCheckpoints } from "./coded-checkpoints.ts"
 import { measureCommands } from "./commands.ts"
 import { measureComparison } from "./comparison.ts"
+import { measureCounts } from "./counts.ts"
 import { measureData } from "./data.ts"
 import { measureDeployed } from "./deployed.ts"
 import { FAULT_MODES, type FaultSelection, measureFaults } from "./faults.ts"
@@ -50,6 +51,7 @@ const SUBJECTS: Readonly<Record<string, Subject>> = {
   "service/batching": (scale, against) => measureClients(LOADS.batching, scale, against),
   "service/lone": (scale, against) => measureClients(LOADS.lone, scale, against),
   "service/overload": measureOverload,
+  counts: measureCounts,
   deployed: measureDeployed,
   comparison: measureComparison,
   peers: measurePeers,
@@ -92,7 +94,7 @@ Compare ratios between machines, not absolute figures.
   --quick        use small sizes: a smoke test with rough figures
   --json         print all figures as JSON
   --svg FILE     also write charts to FILE
-  --against DIR  service/clients, /batching and /lone take turns with another checkout, built by npm ci
+  --against DIR  counts, service/clients, /batching and /lone compare with another checkout, built by npm ci
   --mode M,...   faults: only these of ${FAULT_MODES.join(", ")}
   --fault F,...  faults: only these of ${MACHINE_FAULTS.join(", ")}
   --runs N       faults: repeat each row, and give the median and the range (default: 1)

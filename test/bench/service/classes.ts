@@ -2,8 +2,8 @@ import { type ActorContext, Command, Query, Replicated, stateMachine } from "loc
 
 // This module is deployed with its types stripped, so it calls the decorators as functions.
 
-// Callers take `connect` from here, to get the same checkout as the replicas.
-export { connect } from "lockstep"
+// Other processes take these from here, to get the same checkout as the classes.
+export { connect, host } from "lockstep"
 
 export class UserRecord {
   fields: Array<string> = []

@@ -93,8 +93,13 @@ export const DATABASES: Readonly<Record<string, (type: string, folder: string) =
 
 /** Deploys a class of `classes.ts`, with this or another checkout. */
 export function deploy(type: string, checkout?: string): Promise<DeployedGroup> {
+  return startDeployedGroup(moduleOf(type), checkout)
+}
+
+/** Returns the source of a module that exports a class of `classes.ts` in `actors`. */
+export function moduleOf(type: string): string {
   const { code } = transformSync("classes.ts", readFileSync(new URL("classes.ts", import.meta.url), "utf8"), {
     tsconfig: false,
   })
-  return startDeployedGroup(`${code}\nexport const actors = [replicate(${type})]\n`, checkout)
+  return `${code}\nexport const actors = [replicate(${type})]\n`
 }

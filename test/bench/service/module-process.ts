@@ -6,8 +6,8 @@ type Functions = Readonly<Record<string, (input: never) => Promise<unknown>>>
 export class ModuleProcess<Module extends Functions> implements Disposable {
   readonly #child: ChildProcess
 
-  constructor(file: string) {
-    this.#child = fork(import.meta.filename, [file], { execArgv: [], serialization: "advanced" })
+  constructor(file: string, nodeFlags: ReadonlyArray<string> = []) {
+    this.#child = fork(import.meta.filename, [file], { execArgv: [...nodeFlags], serialization: "advanced" })
   }
 
   get pid(): number {
