@@ -190,10 +190,22 @@ export class ByteWriter {
         return
       }
     }
+    if (this.#length + 8 + 3 * length <= this.#capacity) return this.#fittingString(text)
     const size = Buffer.byteLength(text, "utf8")
     this.varint(size)
     this.#reserve(size)
     this.#length += this.#buffer.write(text, this.#length, "utf8")
+  }
+
+  /** Encodes before it measures, which saves a pass over the text. Only other characters than ASCII may have to move. */
+  #fittingString(text: string): void {
+    const [buffer, start] = [this.#buffer, this.#length]
+    const at = start + varintSizeOf(text.length)
+    const size = buffer.write(text, at)
+    const end = start + varintSizeOf(size) + size
+    if (end > at + size) buffer.copyWithin(end - size, at, at + size)
+    this.varint(size)
+    this.#length = end
   }
 
   /** Writes ASCII text without a length prefix, for fixed-length values such as a digest. */
@@ -405,6 +417,11 @@ const SHORT = 64
  * arguments are this short.
  */
 const SHORT_COPY = 32
+
+/** `value` must be below 2^32. */
+function varintSizeOf(value: number): number {
+  return Math.ceil((32 - Math.clz32(value | 1)) / 7)
+}
 
 function isAscii(bytes: Buffer, start: number, end: number): boolean {
   for (let i = start; i < end; i++) if ((bytes[i] as number) >= 0x80) return false // index is in bounds

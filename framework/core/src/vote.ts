@@ -205,8 +205,7 @@ function encodePart({ replica, statement, parts, part, spans }: PartHeader, byte
   writer.varint(parts)
   writer.varint(part)
   if (isTraced) writeSpans(spans)
-  writer.raw(bytes)
-  return writer.take()
+  return Buffer.concat([writer.view(), bytes])
 }
 
 interface PartHeader {

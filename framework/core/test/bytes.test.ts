@@ -154,6 +154,16 @@ describe("a ByteReader", () => {
     fc.assert(law, { numRuns: runs(2000) })
   })
 
+  it("writes the same string with and without spare room, where its length needs another byte", () => {
+    const lengths = [42, 43, 63, 64, 127, 128, 5461, 5462, 8192, 16_383, 16_384]
+    for (const text of lengths.flatMap((length) => ["a", "é", "€", "🙂"].map((one) => one.repeat(length)))) {
+      const [tight, roomy] = [new ByteWriter(1), new ByteWriter(1 << 17)]
+      tight.bytes(Buffer.from(text))
+      roomy.string(text)
+      expect(roomy.view().equals(tight.view())).toBe(true)
+    }
+  })
+
   it("accepts a string only if it re-encodes to the same bytes", () => {
     const law = fc.property(fc.uint8Array({ maxLength: 6 }), (bytes) => {
       const written = Buffer.from([bytes.length, ...bytes])

@@ -4,8 +4,10 @@ import {
   ConnectionError,
   type ConnectionOptions,
   deferred,
+  DenoBuffer,
   type NatsConnection,
   NatsConnectionImpl,
+  type Parser,
   type Payload,
   ProtocolHandler,
   type Publisher,
@@ -440,7 +442,9 @@ export class ReconnectingConnection extends ProtocolHandler {
     const { parser } = this
     wire.read((bytes) => {
       try {
+        const before = parser.msgBuf
         parser.parse(bytes)
+        if (parser.msgBuf !== before) reserveMessage(parser)
       } catch {
         wire.disconnect() // protocol error
       }
@@ -476,6 +480,15 @@ async function resolveAddress(address: ServerAddress): Promise<ReadonlyArray<End
   const servers = (await Promise.race([lookup, tooLong])) ?? address.resolves ?? [address]
   cancelTimeout()
   return servers.map((server) => ({ address, server }))
+}
+
+/** Makes room for all of a message that has begun to arrive. The library would allocate thrice its size, in steps. */
+function reserveMessage(parser: Parser): void {
+  if (parser.msgBuf === undefined) return
+  const whole = new DenoBuffer()
+  whole.grow(parser.ma.size)
+  whole.write(parser.msgBuf.bytes({ copy: false }))
+  parser.msgBuf = whole
 }
 
 function failureKindOf(cause: unknown): DialFailure["kind"] {

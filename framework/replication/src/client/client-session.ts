@@ -41,6 +41,8 @@ type ErrorOf<Sent> = (batch: Sent, index: number) => LockstepError
 const NO_SESSION = SessionId(0)
 /** While a batch is in flight, the next one collects calls for at least this long. */
 const HOLD_MS = 2
+/** With this many calls pending, fewer batches gain more than a shorter wait. */
+const BUSY_CALLS_MIN = 64
 const LONG_BATCHES_MAX = 1024 // long-running batches exempt from the window, so that they do not block others
 
 /**
@@ -166,8 +168,10 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
 
   /** Whether the next batch should collect more calls first, as in Nagle's algorithm. A lone call never waits. */
   holdsBack(reads: Reads | undefined, nowMs: number): boolean {
-    if (this.inFlight.size === 0 || this.#queues.for(reads).isFirstFull) return false
-    return nowMs - this.#lastSentMs < Math.max(HOLD_MS, this.limit.latencyMs / 2)
+    const queue = this.#queues.for(reads)
+    if (this.inFlight.size === 0 || queue.isFirstFull) return false
+    const roundTrips = queue.counts.waiting < BUSY_CALLS_MIN ? 1 / 2 : 1
+    return nowMs - this.#lastSentMs < Math.max(HOLD_MS, roundTrips * this.limit.latencyMs)
   }
 
   /**

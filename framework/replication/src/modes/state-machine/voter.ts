@@ -14,17 +14,15 @@ import type { ReplicaOptions } from "../../protocol/mode.ts"
 import type { ProbationState, ReplicaRole } from "../../protocol/status.ts"
 
 /**
- * Selects whether a vote carries large outcomes in full or only their digest. `"bytes"`: in full. `"vote"`:
- * only the digest. `"designated"`: in full only if it is this replica's turn; the voters take turns by log
- * position.
+ * Selects whether a vote carries its outcomes or only their digest. `"bytes"`: the outcomes. `"vote"`: the outcomes
+ * unless they are long. `"designated"`: the outcomes if it is this replica's turn.
  */
 export type VotePayloadMode = "designated" | VoteRequest["wants"]
 
-/**
- * Maximum size of a batch's encoded results that every replica includes in full in its vote. For larger
- * results, one replica sends the full bytes, and the other replicas send only a digest.
- */
-const INLINE_OUTCOME_BYTES_MAX = 64 * 1024
+/** Every voter sends outcomes up to this size, so that a client can tell which call of a dissent differs. */
+const SHORT_OUTCOME_BYTES_MAX = 8 * 1024
+/** Only one voter sends outcomes beyond this size. If that one fails, the client asks another. */
+const LONG_OUTCOME_BYTES = 64 * 1024
 
 /**
  * Encodes this replica's votes (the batch results that it sends to clients), and tracks whether the replica
@@ -148,9 +146,9 @@ export class Voter {
   ): ReadonlyArray<Buffer> {
     if (!this.mayVote) return []
     const { group, partition, replica } = this.#options
-    const { epoch, voters } = this.#roster
+    const { epoch } = this.#roster
     const { seq, chain, session, number, count, outcomes } = answer
-    const isLong = outcomes.length > INLINE_OUTCOME_BYTES_MAX
+    const isLong = outcomes.length > LONG_OUTCOME_BYTES
     // Fields are listed by hand: an object spread cost 10% of the time for a one-command entry.
     const statement = encodeVoteStatement({
       group,
@@ -164,9 +162,18 @@ export class Voter {
       count,
       outcomes: isLong ? this.#digestOf(answer) : digest(outcomes),
     })
-    const isDesignated = send === "designated" && voters[seq % voters.length] === replica
-    const sendsBytes = send === "bytes" || !isLong || isDesignated
+    const sendsBytes = send === "designated" ? this.#isDesignated(answer) : send === "bytes" || !isLong
     return encodeVote(replica, statement, sendsBytes ? outcomes : undefined, spans)
+  }
+
+  /** The voters take turns by log position. Unless the outcomes are long, every quorum includes a sender. */
+  #isDesignated({ seq, outcomes: { length } }: StoredBatchResult): boolean {
+    if (length <= SHORT_OUTCOME_BYTES_MAX) return true
+    const { voters } = this.#roster
+    const senders = length > LONG_OUTCOME_BYTES ? 1 : voters.length - this.quorum + 1
+    const turn =
+      (voters.indexOf(this.#options.replica) + voters.length - (seq % voters.length)) % voters.length
+    return turn < senders
   }
 
   /**

@@ -289,6 +289,57 @@ describe("a state machine client", () => {
     expect(value(call)).toBe("x".repeat(200_000))
   })
 
+  it.each([
+    { size: 8000, copies: 3 },
+    { size: 9000, copies: 2 },
+    { size: 70_000, copies: 1 },
+  ])("receives a result of $size bytes from $copies of three voters, who take turns", ({ size, copies }) => {
+    const w = opened()
+    const senders = w.names.flatMap(() => {
+      w.client.issue("text", "a", size)
+      w.client.flush()
+      w.append()
+      for (const name of w.names) w.read(name)
+      const full = w.network.toClient.filter(({ bytes }) => bytes.length > size)
+      w.run()
+      return full.map(({ from }) => from)
+    })
+    expect(senders.toSorted()).toEqual(w.names.flatMap((name) => Array(copies).fill(name)))
+  })
+
+  it.each([
+    { model: "byzantine", faults: 1 },
+    { model: "byzantine", faults: 2 },
+    { model: "crash", faults: 2 },
+  ] as const)(
+    "needs no request for 9 kB of results while $faults $model voters are down",
+    ({ model, faults }) => {
+      const w = new Cluster(stateMachine({ faults, faultModel: model }))
+      for (const name of w.names.slice(0, faults)) w.stop(name)
+      for (const _ of w.names) expect(value(w.call("text", "a", 9000))).toHaveLength(9000)
+      expect(w.client.protocol.counts.asked).toBe(0)
+    },
+  )
+
+  it.each([
+    { calls: 10, waitMs: 20 },
+    { calls: 100, waitMs: 40 },
+  ])("collects $calls calls for $waitMs ms behind a batch that usually takes 40 ms", ({ calls, waitMs }) => {
+    const w = opened()
+    for (let round = 0; round < 3; round++) {
+      w.client.issue("add", "a", 1)
+      w.client.flush()
+      if (round === 2) break
+      w.tick(40)
+      w.run()
+    }
+    for (let i = 0; i < calls; i++) w.client.issue("add", "a", 1)
+    w.tick(waitMs - 1)
+    expect(w.network.toLog).toHaveLength(1)
+    w.tick(1)
+    expect(w.network.toLog).toHaveLength(2)
+  })
+
   it("rejects a large result whose bytes do not match the voted digest", () => {
     const w = opened()
     const call = w.client.issue("text", "a", 200_000)
