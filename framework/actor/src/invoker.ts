@@ -60,6 +60,8 @@ export class ActorMethodInvoker {
   mustUndo = false
   /** The pages for the tables of the actor whose call is running, and of its copies. */
   pages: ActorPages | undefined = undefined
+  /** The objects behind the views that the running call may return. They are much faster to encode. */
+  originals: ReadonlyMap<unknown, object> | undefined = undefined
   readonly #admission: Admission
   readonly #context: CommandContext
   readonly #site: MethodSite
@@ -193,7 +195,8 @@ export class ActorMethodInvoker {
     if (needsContextArgument(member, args) || (!method.rules.validatesArguments && member.args !== undefined))
       args.push(CommandContext.argumentOf(this.#context))
     const value = runUserCode(this.#site, callMethod, member, resident.actor, args)
-    if (mayRunCode(value)) return this.#writeObject(writer, method, resident, position, value)
+    if (mayRunCode(value))
+      return this.#writeObject(writer, method, resident, position, this.originals?.get(value) ?? value)
     this.#context.end()
     this.actions = this.#context.takeActions()
     writeOutcomeForReturnValue(writer, isResultRead(position.message) ? value : undefined)

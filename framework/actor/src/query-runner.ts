@@ -46,8 +46,10 @@ export class QueryRunner {
     const refusal = this.#admission.decide(target, args, stored, undefined, position)
     if (refusal instanceof Refusal) return refuse(writer, refusal)
     const actor = stored ?? this.#runner.create(writer, target, call.key, position)?.actor
-    const read = (view: object): void =>
+    const read = (view: object, originals: ReadonlyMap<unknown, object>): void => {
+      this.#invoker.originals = originals
       this.#invoker.run(writer, target, new ResidentActor(target.residents, call.key, view), args, position)
+    }
     const ended = actor && tryReadOnly(target.definition, actor, read, VIEW_READS_MAX)
     if (ended !== undefined && !clientReads(at.caller, "Values")) makeOutcomeBare(writer, start)
     return this.#invoker.takeUncaught().length === 0 && ended !== undefined && !position.needsEntry

@@ -30,7 +30,7 @@ export type ReadListener = (target: object, kind: ReadKind, key?: unknown) => vo
 export function tryReadOnly<Value>(
   definition: ActorDefinition,
   actor: object,
-  read: (view: object) => Value,
+  read: (view: object, originals: ReadonlyMap<unknown, object>) => Value,
   readsMax = Number.POSITIVE_INFINITY,
   onRead?: ReadListener,
 ): { readonly value: Value } | undefined {
@@ -38,7 +38,7 @@ export function tryReadOnly<Value>(
   const { structuredClone } = globalThis
   globalThis.structuredClone = (value, options) => structuredClone(membrane.unwrap(value), options) // it rejects proxies
   try {
-    const result = read(membrane.instanceFor(definition, actor))
+    const result = read(membrane.instanceFor(definition, actor), membrane.originals)
     if (isThenable(result)) {
       ignoreRejection(result)
       return undefined
@@ -68,6 +68,11 @@ class Membrane implements ProxyHandler<object> {
     this.#values = values
     this.#onRead = onRead
     this.#readsLeft = readsMax
+  }
+
+  /** The object behind each view. */
+  get originals(): ReadonlyMap<unknown, object> {
+    return this.#originals
   }
 
   /** False after an attempt to write, even if the code has caught the error. */

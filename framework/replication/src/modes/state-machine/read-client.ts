@@ -8,8 +8,10 @@ import { PendingBatch, type VoteQuorum } from "./pending-batch.ts"
 import { ReadRequest } from "./read-request.ts"
 import type { ReceivedVote } from "./vote-inbox.ts"
 
-/** Once a quorum of voters has replied without agreeing, the others get this long, plus the usual latency. */
+/** After the first replies, the other voters get this long, plus the usual latency. */
 const LAST_REPLIES_MS = 10
+/** A client asks all voters at least this often, to find the fastest. */
+const ASK_ALL_EVERY_MS = 1000
 
 class PendingRead<Call extends SubmittedCall> extends PendingBatch<Call> {
   /** The position that the client had seen when it first sent the batch. */
@@ -17,6 +19,7 @@ class PendingRead<Call extends SubmittedCall> extends PendingBatch<Call> {
   sentMs = 0
   /** The time at which the client sends the queries to the log, because the replies so far differ. */
   giveUpAtMs = Number.POSITIVE_INFINITY
+  asked: ReadonlyArray<ReplicaId> = []
   readonly replied = new Set<ReplicaId>()
 }
 
@@ -29,8 +32,8 @@ interface LogPath<Call> {
 }
 
 /**
- * A client's side of eventual reads. It asks all voters, and accepts f+1 equal replies for one log position. One of
- * them is from a correct voter, so the results are those of a released position. Everything else goes to the log.
+ * A client's side of eventual reads. It accepts f+1 equal replies for one log position. One of them is from a correct
+ * voter, so the results are those of a released position. Everything else goes to the log.
  */
 export class ReadClient<Call extends SubmittedCall> {
   /** Reads have their own session, so that they never wait behind commands when the log is slow or down. */
@@ -40,6 +43,8 @@ export class ReadClient<Call extends SubmittedCall> {
   /** The highest position of a result. */
   #seen = 0
   #decidedMs = Number.NEGATIVE_INFINITY
+  /** The first voters to reply when the client last asked all, if they agreed. It asks only those, while they do. */
+  #fastest: { readonly voters: ReadonlyArray<ReplicaId>; readonly untilMs: number } | undefined
   /** The position in the session token, until a result from the log covers it. The token may be forged. */
   #inherited: number
 
@@ -87,10 +92,12 @@ export class ReadClient<Call extends SubmittedCall> {
   }
 
   #send(read: PendingRead<Call>, nowMs: number): void {
+    if (read.requests > 0 || nowMs >= (this.#fastest?.untilMs ?? 0)) this.#fastest = undefined
+    read.asked = this.#fastest?.voters ?? this.#log.quorum().replicas
     const { atLeast, payload: envelope, calls } = read
     const bytes = encode(ReadRequest, { _tag: "Read", client: this.#options.client, atLeast, envelope })
     read.requestAtMs = nowMs + backoffMs(read.requests++) + 3 * this.session.limit.latencyMs
-    for (const replica of this.#log.quorum().replicas)
+    for (const replica of read.asked)
       if (!read.replied.has(replica)) this.session.emit({ _tag: "SendToReplica", replica, bytes, calls })
   }
 
@@ -102,14 +109,21 @@ export class ReadClient<Call extends SubmittedCall> {
     if (read.isAnsweredBy(statement) && statement.seq >= read.atLeast) read.ballot.add(received, nowMs)
     const [{ decided, statement: agreed }, { needed, replicas }] = [read.ballot, this.#log.quorum()]
     const outcomes = decided && read.outcomesIn(decided)
+    const lateMs = nowMs + LAST_REPLIES_MS + this.session.limit.latencyMs
     if (outcomes !== undefined && agreed !== undefined) {
       this.#seen = Math.max(this.#seen, agreed.seq)
       this.#decidedMs = nowMs
+      if (read.replied.size > needed) this.#fastest = undefined
+      else if (read.asked.length === replicas.length)
+        this.#fastest = { voters: read.ballot.holders, untilMs: nowMs + ASK_ALL_EVERY_MS }
       this.#end(read, (index) => isPostponed(outcomes[index]))
       this.session.emit({ _tag: "Settle", calls: read.calls, outcomes, seq: agreed.seq })
     } else if (read.replied.size === replicas.length) this.#end(read)
-    else if (read.replied.size >= needed)
-      read.giveUpAtMs = Math.min(read.giveUpAtMs, nowMs + LAST_REPLIES_MS + this.session.limit.latencyMs)
+    else if (read.replied.size >= needed) {
+      this.#fastest = undefined
+      read.giveUpAtMs = Math.min(read.giveUpAtMs, lateMs)
+      if (read.asked.length < replicas.length) this.#send(read, nowMs) // the log may be down
+    } else if (read.asked.length < replicas.length) read.requestAtMs = Math.min(read.requestAtMs, lateMs)
     this.dispatch(nowMs)
   }
 
@@ -126,6 +140,7 @@ export class ReadClient<Call extends SubmittedCall> {
 
   /** Asks all voters again at the next tick, after the connection, the voters or the quorum have changed. */
   restart(nowMs: number): void {
+    this.#fastest = undefined
     for (const read of this.session.inFlight.values()) {
       read.replied.clear()
       read.adopt(this.#log.quorum(), nowMs)

@@ -41,6 +41,15 @@ function reading(w: Cluster, added = 5): Cluster {
   return w
 }
 
+/** Makes a read, and returns the voters that it was sent to. */
+function askedFor(w: Cluster): ReadonlyArray<string> {
+  w.client.issue("get", "a")
+  w.client.flush()
+  const asked = w.network.toReplica.map(({ to }) => to).toSorted()
+  w.run()
+  return asked
+}
+
 describe("an eventual read of a state machine", () => {
   it("needs no entry, and creates no actor", () => {
     const w = reading(new Cluster(byzantine, { actors: [Shelf] }), 30_000)
@@ -82,6 +91,37 @@ describe("an eventual read of a state machine", () => {
     w.tick(20)
     w.run([r0, r1])
     expect([value(call), w.log.entries.length]).toEqual([5, 4])
+  })
+
+  it("asks only the voters that agreed first, and all of them again after a second", () => {
+    const w = reading(new Cluster(byzantine))
+    w.client.issue("get", "a")
+    w.client.flush()
+    w.network.toReplica.reverse()
+    w.run()
+    expect(askedFor(w)).toEqual([r1, r2])
+    w.tick(1000)
+    expect(askedFor(w)).toEqual([r0, r1, r2])
+  })
+
+  it("turns to the other voter within a tick if one of the two has stopped", () => {
+    const w = reading(new Cluster(byzantine))
+    w.call("get", "a")
+    w.stop(r0)
+    const call = w.call("get", "a")
+    expect(call.settled).toBe(0)
+    w.tick(20)
+    w.run()
+    expect([value(call), w.log.entries.length]).toEqual([5, 2])
+    expect(askedFor(w)).toEqual([r1, r2])
+  })
+
+  it("asks the other voter before the log if one of the two lies", () => {
+    const w = reading(new Cluster(byzantine))
+    w.call("get", "a")
+    w.start(r0, { actors: [LyingCounter] })
+    expect([value(w.call("get", "a")), w.log.entries.length]).toEqual([5, 2])
+    expect(askedFor(w)).toEqual([r0, r1, r2])
   })
 
   it("waits at a replica that is behind the session token", () => {
