@@ -8,8 +8,8 @@ import { PendingBatch, type VoteQuorum } from "./pending-batch.ts"
 import { ReadRequest } from "./read-request.ts"
 import type { ReceivedVote } from "./vote-inbox.ts"
 
-/** After the first replies, the other voters get this long, plus the usual latency. */
-const LAST_REPLIES_MS = 10
+/** Beyond the usual latency, a client waits this long for a voter if it has another way to get the result. */
+const SPARE_VOTER_MS = 10
 /** A client asks all voters at least this often, to find the fastest. */
 const ASK_ALL_EVERY_MS = 1000
 
@@ -96,7 +96,9 @@ export class ReadClient<Call extends SubmittedCall> {
     read.asked = this.#fastest?.voters ?? this.#log.quorum().replicas
     const { atLeast, payload: envelope, calls } = read
     const bytes = encode(ReadRequest, { _tag: "Read", client: this.#options.client, atLeast, envelope })
-    read.requestAtMs = nowMs + backoffMs(read.requests++) + 3 * this.session.limit.latencyMs
+    const waitMs = this.#fastest === undefined ? backoffMs(read.requests) : SPARE_VOTER_MS
+    read.requests++
+    read.requestAtMs = nowMs + waitMs + 3 * this.session.limit.latencyMs
     for (const replica of read.asked)
       if (!read.replied.has(replica)) this.session.emit({ _tag: "SendToReplica", replica, bytes, calls })
   }
@@ -109,21 +111,20 @@ export class ReadClient<Call extends SubmittedCall> {
     if (read.isAnsweredBy(statement) && statement.seq >= read.atLeast) read.ballot.add(received, nowMs)
     const [{ decided, statement: agreed }, { needed, replicas }] = [read.ballot, this.#log.quorum()]
     const outcomes = decided && read.outcomesIn(decided)
-    const lateMs = nowMs + LAST_REPLIES_MS + this.session.limit.latencyMs
     if (outcomes !== undefined && agreed !== undefined) {
       this.#seen = Math.max(this.#seen, agreed.seq)
       this.#decidedMs = nowMs
       if (read.replied.size > needed) this.#fastest = undefined
-      else if (read.asked.length === replicas.length)
+      else if (read.asked.length > needed)
         this.#fastest = { voters: read.ballot.holders, untilMs: nowMs + ASK_ALL_EVERY_MS }
       this.#end(read, (index) => isPostponed(outcomes[index]))
       this.session.emit({ _tag: "Settle", calls: read.calls, outcomes, seq: agreed.seq })
     } else if (read.replied.size === replicas.length) this.#end(read)
     else if (read.replied.size >= needed) {
       this.#fastest = undefined
-      read.giveUpAtMs = Math.min(read.giveUpAtMs, lateMs)
+      read.giveUpAtMs = Math.min(read.giveUpAtMs, nowMs + SPARE_VOTER_MS + this.session.limit.latencyMs)
       if (read.asked.length < replicas.length) this.#send(read, nowMs) // the log may be down
-    } else if (read.asked.length < replicas.length) read.requestAtMs = Math.min(read.requestAtMs, lateMs)
+    }
     this.dispatch(nowMs)
   }
 

@@ -104,17 +104,20 @@ describe("an eventual read of a state machine", () => {
     expect(askedFor(w)).toEqual([r0, r1, r2])
   })
 
-  it("turns to the other voter within a tick if one of the two has stopped", () => {
-    const w = reading(new Cluster(byzantine))
-    w.call("get", "a")
-    w.stop(r0)
-    const call = w.call("get", "a")
-    expect(call.settled).toBe(0)
-    w.tick(20)
-    w.run()
-    expect([value(call), w.log.entries.length]).toEqual([5, 2])
-    expect(askedFor(w)).toEqual([r1, r2])
-  })
+  it.each([byzantine, crash])(
+    "turns to the other voters within a tick if the fastest has stopped",
+    (mode) => {
+      const w = reading(new Cluster(mode))
+      w.call("get", "a")
+      w.stop(r0)
+      const call = w.call("get", "a")
+      expect(call.settled).toBe(0)
+      w.tick(20)
+      w.run()
+      expect([value(call), w.log.entries.length]).toEqual([5, 2])
+      expect(askedFor(w)).toEqual(w.names.slice(1))
+    },
+  )
 
   it("asks the other voter before the log if one of the two lies", () => {
     const w = reading(new Cluster(byzantine))
