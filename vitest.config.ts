@@ -9,9 +9,9 @@ import { filesOf, isLong, reportOf, TEST_FILES } from "./infra/vitest/suites.ts"
 import { timeOf } from "./infra/vitest/times.ts"
 
 const major = Number(process.versions.node.split(".")[0])
-if (major < 22)
+if (major < 26)
   throw new Error(
-    `Node ${process.version} is too old. Run npm ci, then use npm scripts or npx, which use Node 24 from node_modules/.bin.`,
+    `Node ${process.version} is too old. Run npm ci, then use npm scripts or npx, which use the Node in node_modules/.bin.`,
   )
 
 // Tests start thousands of Node processes, which inherit this variable and then share compiled modules.

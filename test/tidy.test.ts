@@ -31,11 +31,6 @@ describe("replicated code", () => {
 })
 
 describe("programs", () => {
-  it("use no stack of disposables, which the types have and Node 22 lacks", () => {
-    const files = within(/^(framework|services)\/[^/]+\/src\//)
-    expect(files.flatMap((file) => file.matching(/DisposableStack|SuppressedError/))).toEqual([])
-  })
-
   it("import Effect's modules one by one, because its index slows every start", () => {
     const files = within(/^(framework\/cli|services\/replica)\/src\//)
     const slow = files.filter(({ lines }) => lines.some((line) => line.endsWith(' from "effect"')))

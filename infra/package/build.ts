@@ -113,7 +113,8 @@ async function bundle(
     resolve: { conditionNames: ["@lockstep/source", "node", "import", "default"] },
     external: isExternal,
     plugins: [inlineConsoleFiles, deferSegmenter()],
-    transform: { target: "node22.19" },
+    // An older Node must parse the package to reach the version check, and so must users' bundlers.
+    transform: { target: "es2024" },
     // These warnings describe output that fails when it runs.
     onLog: (level, log, report) =>
       report(/^(UNRESOLVED_IMPORT|EMPTY_IMPORT_META)$/.test(log.code ?? "") ? "error" : level, log),

@@ -1,7 +1,7 @@
 // Installs missing external programs that tests use: validators for rendered deployment files and for the hosted
 // workflow, a browser, proxies, and users of OpenAPI documents. Debian packages need root; the others go into .cache.
 // A program that cannot be installed is reported on stderr. In CI (CI=true) the exit code is then 1. Elsewhere it is
-// 0, and the tests that need the program are skipped. Runs on Node 20.
+// 0, and the tests that need the program are skipped.
 import { spawnSync } from "node:child_process"
 import { mkdirSync, rmSync, symlinkSync } from "node:fs"
 import { dirname, join } from "node:path"

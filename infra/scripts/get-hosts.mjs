@@ -1,5 +1,5 @@
 // Installs what the systemd hosts of `npm run test:hosts` need: some Debian packages, and a minimal Debian
-// system in .cache/hosts/base. Needs root. Runs on Node 20.
+// system in .cache/hosts/base. Needs root.
 import { execFileSync, spawnSync } from "node:child_process"
 import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs"
 import { dirname } from "node:path"

@@ -1,5 +1,5 @@
 // Installs what the Kubernetes lab of `npm run test:hosts` needs: etcd, Kubernetes' control plane, kubectl and
-// helm from conda-forge into .cache/kubernetes, and some Debian packages. Needs root. Runs on Node 20.
+// helm from conda-forge into .cache/kubernetes, and some Debian packages. Needs root.
 import { execFileSync, spawnSync } from "node:child_process"
 import { existsSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"

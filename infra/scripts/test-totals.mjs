@@ -3,7 +3,7 @@
 // Sums vitest's JSON reports and prints "N passed, N failed[, N skipped]", the last line of CI. A missing
 // report counts as a failure, and so does a test file that could not be loaded. Errors outside any test are
 // not in the reports; .ci/run detects them from vitest's exit code. A skipped test counts as failed, unless CI
-// cannot be expected to run it. The exit code is 1 if any test has failed. Runs on Node 20.
+// cannot be expected to run it. The exit code is 1 if any test has failed.
 import { readFileSync } from "node:fs"
 
 /** The tests that CI may skip, by path and title. */

@@ -1,4 +1,4 @@
-// The installed package under Bun, Deno and a Node that has Temporal.
+// The installed package under Bun and Deno, and with Temporal.
 import { cpSync } from "node:fs"
 import { join } from "node:path"
 import { beforeAll, expect, it } from "vitest"
@@ -9,7 +9,6 @@ const { arch } = process
 const BINARIES = [
   `bun@npm:@oven/bun-linux-${arch === "arm64" ? "aarch64" : arch}@1.5.0`,
   `deno@npm:@deno/linux-${arch}-glibc@2.9.6`,
-  `node26@npm:node-linux-${arch}@26.15.1`,
 ]
 
 beforeAll(() => {
@@ -27,7 +26,7 @@ it.each([
 
 it("Temporal has the log's time, UTC and en-US in a state machine, and the machine's settings outside", () => {
   const machine = ["TZ=America/New_York", "LC_ALL=de_DE.UTF-8"]
-  const printed = run(folder, "env", ...machine, "node_modules/node26/bin/node", "temporal.mjs")
+  const printed = run(folder, "env", ...machine, process.execPath, "temporal.mjs")
   const unzoned = `${"3/10/2030, 2:30:00 AM | ".repeat(3)}2:30:00 AM | 3/10/2030 | 3/2030 | 3/10`
   const texts = [unzoned, unzoned, "UTC | 3/10/2030, 2:30:00 AM UTC | 11:30:00 AM | 1,000 hr | 10/03/2030"]
   expect(JSON.parse(printed)).toEqual({ command: texts, workflow: texts, outside: "9.3.2030, 21:30:00" })

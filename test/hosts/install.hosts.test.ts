@@ -84,7 +84,7 @@ describe("the install script, step by step", () => {
 
   it.each([
     ["node", "echo 20.11.0", "Node 20.11.0 is too old"],
-    ["node", "echo 23.1.0", "This host has Node 23.1.0, but the release"],
+    ["node", "echo 26.1.0", "This host has Node 26.1.0, but the release"],
     ["nats-server", "echo nats-server: v2.9.30", "nats-server 2.9.30 is too old"],
     ["nats-server", "exit 127", "No nats-server was found"],
   ])("refuses a %s that answers `%s`", async (program, answer, problem) => {

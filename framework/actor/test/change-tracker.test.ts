@@ -1,6 +1,6 @@
 import { type ActorRow, Command, Replicated } from "@lockstep/actor"
 import type { Outcome } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { mode, Stage } from "./stage.ts"
 import { runs } from "../../core/test/runs.ts"
@@ -49,8 +49,8 @@ describe("the change tracker", () => {
     expect(keys).toEqual([["a", "b"], ["c", "d"], ["e"], []])
   })
 
-  it("returns rows as of the mark, for any chunk size and any commands in between", () => {
-    fc.assert(
+  it("returns rows as of the mark, for any chunk size and any commands in between", async () => {
+    await fc.assert(
       fc.property(fc.array(doing, { maxLength: 80 }), (steps) => {
         const [atOnce, slowly] = [new Stage("guarded", Note), new Stage("guarded", Note)]
         atOnce.noteChanges()

@@ -101,9 +101,9 @@ describe("a command's random generator", () => {
     expect(chiSquared(buckets, first.length - 1)).toBeLessThan(37.7)
   })
 
-  it("generates valid version 4 UUIDs", () => {
+  it("generates valid version 4 UUIDs", async () => {
     const place = fc.record({ partition: fc.nat(), seq: fc.nat(), index: fc.nat() })
-    fc.assert(
+    await fc.assert(
       fc.property(place, (where) => {
         const context = at({ ...here, ...where })
         const uuids = Array.from({ length: 5 }, () => context.uuid())

@@ -118,8 +118,8 @@ const command = fc.oneof(
 const history = fc.array(fc.tuple(fc.constantFrom("alice", "bob"), command), { maxLength: 25 })
 
 describe("a deterministic actor", () => {
-  it("produces the same outcomes and states in guarded and checked mode, for any command sequence", () => {
-    fc.assert(
+  it("produces the same outcomes and states in guarded and checked mode, for any command sequence", async () => {
+    await fc.assert(
       fc.property(history, (calls) => {
         const [guarded, checked] = [new Stage("guarded", Registry), new Stage("checked", Registry)]
         for (const [key, [member, ...args]] of calls) {
@@ -132,8 +132,8 @@ describe("a deterministic actor", () => {
     )
   })
 
-  it("behaves after a rollback as if the rolled-back call had never run", () => {
-    fc.assert(
+  it("behaves after a rollback as if the rolled-back call had never run", async () => {
+    await fc.assert(
       fc.property(history, (calls) => {
         const [calm, disturbed] = [new Stage("guarded", Registry), new Stage("checked", Registry)]
         for (const [key, [member, ...args]] of calls) {

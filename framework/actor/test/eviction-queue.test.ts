@@ -1,4 +1,4 @@
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { beforeEach, describe, expect, it } from "vitest"
 import { ResidentActor } from "../src/resident-actor.ts"
 import { IN_MEMORY_ACTOR_OVERHEAD_BYTES, EvictionQueue } from "../src/eviction-queue.ts"
@@ -64,12 +64,12 @@ describe("the eviction queue", () => {
     expect(leaving(queue, 1)).toEqual(["a", "c"])
   })
 
-  it("stays within the byte limit once all checkpoints are on disk", () => {
+  it("stays within the byte limit once all checkpoints are on disk", async () => {
     const rowBytes = fc.integer({ min: 1, max: 2000 }) // 0 marks a deleted actor
     const kept = fc.array(fc.tuple(fc.constantFrom("a", "b", "c", "d", "e", "f"), rowBytes), {
       maxLength: 40,
     })
-    fc.assert(
+    await fc.assert(
       fc.property(kept, fc.nat(8000), (rows, bytesMax) => {
         actors.clear()
         const queue = new EvictionQueue(bytesMax)

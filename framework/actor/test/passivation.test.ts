@@ -1,6 +1,6 @@
 import { type ActorRowSource, type ChangeTracker, Command, Query, Replicated } from "@lockstep/actor"
 import { Malformed, type Outcome } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { mode, Stage } from "./stage.ts"
 
@@ -59,8 +59,8 @@ const step = fc.oneof(
 )
 
 describe("an evicted actor", () => {
-  it("behaves like a resident one, for any sequence of commands and checkpoints", () => {
-    fc.assert(
+  it("behaves like a resident one, for any sequence of commands and checkpoints", async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), fc.constantFrom(0, 1500, 1e9), (steps, bytesMax) => {
         const forgetful = new Forgetful(bytesMax)
         const plain = new Stage("guarded", Notes)

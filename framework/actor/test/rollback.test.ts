@@ -1,6 +1,6 @@
 import { type ActorContext, Command, defineActor, Query, Replicated } from "@lockstep/actor"
 import { ActorError, encode, LEGACY_SEMANTICS_VERSION } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { z } from "zod"
 import { Savepoints } from "../src/savepoints.ts"
@@ -42,7 +42,7 @@ class Plain extends Items {}
 describe("rollback", () => {
   it.each(["guarded", "checked"] as const)(
     "leaves the same state as if the failed commands had never run (%s)",
-    (determinism) => {
+    async (determinism) => {
       const step = fc.oneof(
         { arbitrary: fc.nat(30), weight: 30 },
         fc.constantFrom("alias", "checkpoint", "rest"),
@@ -67,7 +67,7 @@ describe("rollback", () => {
         }
         expect(got).toEqual(wanted)
       })
-      fc.assert(property, { numRuns: 20 })
+      await fc.assert(property, { numRuns: 20 })
     },
   )
 

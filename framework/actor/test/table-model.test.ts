@@ -11,7 +11,7 @@ import {
   type TableRange,
   tablesIn,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../core/test/runs.ts"
 import { type PagedStage, STAGES, StateMachineStage } from "./paged-stage.ts"
@@ -269,7 +269,7 @@ class Trial {
 describe.each(STAGES)("the tables at %s", (_, create) => {
   it.each(["keep", "rollback"] as const)(
     "behave like sorted maps and leak no page, with onError: %s",
-    (onError) => {
+    async (onError) => {
       const steps = fc.array(step, { minLength: 10, maxLength: 40, size: "max" })
       const check = (given: ReadonlyArray<Step>): void => {
         const stage = create(SHELVES[onError])
@@ -278,7 +278,7 @@ describe.each(STAGES)("the tables at %s", (_, create) => {
         stage.value("change", [], "delete")
         expect(stage.pages()).toEqual([])
       }
-      fc.assert(fc.property(steps, check), { numRuns: runs(150, 4) })
+      await fc.assert(fc.property(steps, check), { numRuns: runs(150, 4) })
     },
   )
 })

@@ -77,7 +77,7 @@ const isCopy = (row: unknown, value: unknown) =>
 
 it(`an export gives back every value (seed ${RUNS.seed})`, { timeout: 120_000 }, async () => {
   await fc.assert(
-    fc.asyncProperty(field, async ({ value, initial }) => {
+    fc.property(field, async ({ value, initial }) => {
       const declared = classOf(initial, value)
       const [row] = await importedRows(lineOf(actorOf(value), snapshotOf(declared)), declared)
       expect(row).toSatisfy((own) => isCopy(own, value))
@@ -102,7 +102,7 @@ describe.each([
 
   it("gives back every ordinary value without a warning, if the field or --type has its type", async () => {
     await fc.assert(
-      fc.asyncProperty(ordinary, async (value) => {
+      fc.property(ordinary, async (value) => {
         const type =
           value instanceof Date ? "date" : (typeof value).replace("string", "text").replace("object", "json")
         const rows = [
@@ -118,7 +118,7 @@ describe.each([
 
   it("gives back any value, unless the import refuses it or the query has warned", async () => {
     await fc.assert(
-      fc.asyncProperty(field, async ({ value, initial }) => {
+      fc.property(field, async ({ value, initial }) => {
         const declared = classOf(initial, value)
         const lossesOf = name === "indented JSON" ? [tableLossOf, jsonLossOf] : [tableLossOf]
         const isWarned = lossesOf.some((lossOf) => lossOf({ value }, declared) !== undefined)

@@ -1,5 +1,5 @@
 import { asBuffer, ByteReader, ByteWriter, ClientId, Malformed, unlessMalformed } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { wellFormed } from "./text.ts"
 import { runs } from "./runs.ts"
@@ -58,7 +58,7 @@ const item = fc.oneof(
 )
 
 describe("ByteWriter output", () => {
-  it("is read back by a ByteReader in order, to the last byte", () => {
+  it("is read back by a ByteReader in order, to the last byte", async () => {
     const law = fc.property(fc.array(item), fc.constantFrom(1, 7, 4096), (items, capacityBytes) => {
       const writer = new ByteWriter(capacityBytes)
       for (const { write } of items) write(writer)
@@ -67,10 +67,10 @@ describe("ByteWriter output", () => {
       expect(reader.remaining).toBe(0)
       reader.end()
     })
-    fc.assert(law, { numRuns: runs(500) })
+    await fc.assert(law, { numRuns: runs(500) })
   })
 
-  it("is readable at an offset in a larger buffer, but not past its end", () => {
+  it("is readable at an offset in a larger buffer, but not past its end", async () => {
     const law = fc.property(fc.uint8Array(), fc.uint8Array(), fc.uint8Array(), (before, bytes, after) => {
       const all = Uint8Array.from([...before, ...bytes, ...after])
       const view = all.subarray(before.length, before.length + bytes.length)
@@ -80,7 +80,7 @@ describe("ByteWriter output", () => {
       expect(() => reader.byte()).toThrow(/end too early/)
       expect(() => reader.raw(1)).toThrow(/end too early/)
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 
   it("survives later writes after take(), but not after view()", () => {
@@ -141,7 +141,7 @@ describe("a ByteReader", () => {
     (reader) => reader.name(ClientId),
   ]
 
-  it("never reads past the end and throws only Malformed, for any bytes", () => {
+  it("never reads past the end and throws only Malformed, for any bytes", async () => {
     const steps = fc.array(fc.nat(reads.length - 1), { minLength: 1, maxLength: 8 })
     const law = fc.property(fc.uint8Array({ maxLength: 32 }), steps, (bytes, which) => {
       const reader = new ByteReader(bytes)
@@ -151,7 +151,7 @@ describe("a ByteReader", () => {
         expect(reader.remaining).toBeGreaterThanOrEqual(0)
       }
     })
-    fc.assert(law, { numRuns: runs(2000) })
+    await fc.assert(law, { numRuns: runs(2000) })
   })
 
   it("writes the same string with and without spare room, where its length needs another byte", () => {
@@ -164,7 +164,7 @@ describe("a ByteReader", () => {
     }
   })
 
-  it("accepts a string only if it re-encodes to the same bytes", () => {
+  it("accepts a string only if it re-encodes to the same bytes", async () => {
     const law = fc.property(fc.uint8Array({ maxLength: 6 }), (bytes) => {
       const written = Buffer.from([bytes.length, ...bytes])
       const text = unlessMalformed(() => new ByteReader(written).string())
@@ -172,7 +172,7 @@ describe("a ByteReader", () => {
       if (text !== undefined) writer.string(text)
       return text === undefined || writer.take().equals(written)
     })
-    fc.assert(law, { numRuns: runs(2000) })
+    await fc.assert(law, { numRuns: runs(2000) })
   })
 
   it("gets the first non-ASCII character as two UTF-8 bytes", () => {

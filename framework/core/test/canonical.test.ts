@@ -14,20 +14,20 @@ import {
   type ByteSlice,
   Unsupported,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { fields, record, same, value } from "./canonical/value.ts"
 import { runs } from "./runs.ts"
 
 describe("canonical bytes", () => {
-  it("round-trip every value", () => {
+  it("round-trip every value", async () => {
     const law = fc.property(value, (original) => same(decode(encode(original)), original))
-    fc.assert(law, { numRuns: runs(1500) })
+    await fc.assert(law, { numRuns: runs(1500) })
   })
 
-  it("are equal for equal values and differ for different ones", () => {
+  it("are equal for equal values and differ for different ones", async () => {
     const law = fc.property(value, value, (a, b) => encode(a).equals(encode(b)) === same(a, b))
-    fc.assert(law, { numRuns: runs(1500) })
+    await fc.assert(law, { numRuns: runs(1500) })
   })
 
   it("are distinct for thousands of small values", () => {
@@ -41,7 +41,7 @@ describe("canonical bytes", () => {
     expect(values.length).toBeGreaterThan(5000)
   })
 
-  it("are the same in a shared buffer, and are not overwritten there", () => {
+  it("are the same in a shared buffer, and are not overwritten there", async () => {
     const [slices, values]: [Array<ByteSlice>, Array<CanonicalValue>] = [[], []]
     const law = fc.property(
       fc.oneof(value, fc.string({ minLength: 5000, maxLength: 40_000 })),
@@ -51,26 +51,26 @@ describe("canonical bytes", () => {
         expect(() => encodeIntoSharedBuffer([original, () => 1])).toThrow(Unsupported)
       },
     )
-    fc.assert(law, { numRuns: runs(500) })
+    await fc.assert(law, { numRuns: runs(500) })
     expect(new Set(slices.map(({ buffer }) => buffer)).size).toBeGreaterThan(1)
     expect(new Set(slices.map(({ buffer }) => buffer)).size).toBeLessThan(slices.length)
     for (const [i, slice] of slices.entries()) expect(bytesOf(slice)).toEqual(encode(values[i]))
   })
 
-  it("do not depend on an object's key order", () => {
+  it("do not depend on an object's key order", async () => {
     const law = fc.property(fields, (object) => {
       const reversed = record(Object.entries(object).toReversed())
       expect(encode(reversed)).toEqual(encode(object))
     })
-    fc.assert(law, { numRuns: runs(500) })
+    await fc.assert(law, { numRuns: runs(500) })
   })
 
-  it("do not depend on an object having a prototype, or on bytes being a Buffer", () => {
+  it("do not depend on an object having a prototype, or on bytes being a Buffer", async () => {
     const law = fc.property(fields, fc.uint8Array(), (object, bytes) => {
       expect(encode(record(Object.entries(object), null))).toEqual(encode(object))
       expect(encode(Buffer.from(bytes))).toEqual(encode(bytes))
     })
-    fc.assert(law, { numRuns: runs(500) })
+    await fc.assert(law, { numRuns: runs(500) })
   })
 
   it("preserve Map and Set order, which an actor can observe", () => {
@@ -138,21 +138,21 @@ describe("canonical bytes", () => {
 })
 
 describe("the canonical bytes of a state", () => {
-  it("restore values, prototypes and key order exactly", () => {
+  it("restore values, prototypes and key order exactly", async () => {
     const law = fc.property(fields, (state) => {
       const restored = decodeState(encodeState(state))
       return same(restored, state, "in order") && isDeepStrictEqual(restored, state)
     })
-    fc.assert(law, { numRuns: runs(1500) })
+    await fc.assert(law, { numRuns: runs(1500) })
   })
 
-  it("are equal only for equal states, including key order", () => {
+  it("are equal only for equal states, including key order", async () => {
     const law = fc.property(fields, fields, (a, b) => {
       const shuffled = record(Object.entries(a).toReversed())
       expect(encodeState(a).equals(encodeState(b))).toBe(same(a, b, "in order"))
       expect(encodeState(a).equals(encodeState(shuffled))).toBe(same(a, shuffled, "in order"))
     })
-    fc.assert(law, { numRuns: runs(1000) })
+    await fc.assert(law, { numRuns: runs(1000) })
   })
 
   it("cover the fields and ignore the class", () => {

@@ -1,5 +1,5 @@
 import { type Digest, type Entry, extendHashChain, initialChainHash } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "./runs.ts"
 
@@ -33,15 +33,15 @@ describe("a log's hash chain", () => {
     ])
   })
 
-  it("is equal only for equal histories", () => {
+  it("is equal only for equal histories", async () => {
     const law = fc.property(entries, entries, (a, b) => {
       expect(chainOf(a)).toBe(chainOf(a.map((one) => ({ ...one, payload: Buffer.from(one.payload) }))))
       expect(chainOf(a) === chainOf(b)).toBe(textOf(a) === textOf(b))
     })
-    fc.assert(law, { numRuns: runs(300) })
+    await fc.assert(law, { numRuns: runs(300) })
   })
 
-  it("changes with every field of every entry", () => {
+  it("changes with every field of every entry", async () => {
     const law = fc.property(fc.array(entry, { minLength: 1, maxLength: 5 }), fc.nat(), (history, at) => {
       const index = at % history.length
       const old = history[index] ?? entryAt(1, 0n, "")
@@ -56,7 +56,7 @@ describe("a log's hash chain", () => {
       for (const change of changes)
         expect(chainOf(history.with(index, { ...old, ...change }))).not.toBe(chainOf(history))
     })
-    fc.assert(law, { numRuns: runs(300) })
+    await fc.assert(law, { numRuns: runs(300) })
   })
 
   it("changes when entries are reordered, dropped or duplicated", () => {
@@ -87,11 +87,11 @@ describe("a log's hash chain", () => {
     expect(new Set(histories.map((history) => chainOf(history))).size).toBe(histories.length)
   })
 
-  it("is seeded with the log id, so a recreated log has a different chain", () => {
+  it("is seeded with the log id, so a recreated log has a different chain", async () => {
     const law = fc.property(fc.string(), fc.string(), entries, (one, other, history) => {
       expect(chainOf(history, one) === chainOf(history, other)).toBe(one === other)
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 })
 

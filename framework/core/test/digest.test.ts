@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto"
 import { digest, DIGEST_LENGTH } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { wellFormed } from "./text.ts"
 
@@ -10,7 +10,7 @@ describe("a digest", () => {
     expect(digest("")).toBe("e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855")
   })
 
-  it("covers a string's UTF-8 bytes, and only the visible bytes of a view", () => {
+  it("covers a string's UTF-8 bytes, and only the visible bytes of a view", async () => {
     const law = fc.property(wellFormed, fc.uint8Array(), (text, more) => {
       const bytes = Buffer.from(text)
       const view = Buffer.concat([more, bytes, more]).subarray(more.length, more.length + bytes.length)
@@ -18,6 +18,6 @@ describe("a digest", () => {
       expect([digest(text), digest(bytes), digest(view)]).toEqual([known, known, known])
       expect(known).toHaveLength(DIGEST_LENGTH)
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 })

@@ -15,7 +15,7 @@ import {
   type UnknownEntry,
   unlessMalformed,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { forged } from "./forgery.ts"
 import { wellFormed } from "./text.ts"
@@ -51,7 +51,7 @@ function fill(writer: BatchWriter, sent: ReadonlyArray<CommandToSend>): BatchWri
 }
 
 describe("a batch", () => {
-  it("round-trips every command in order, with its method, key, arguments and trace", () => {
+  it("round-trips every command in order, with its method, key, arguments and trace", async () => {
     const writer = new BatchWriter()
     const law = fc.property(header, commands, (head, sent) => {
       const { methods, traces, commands: received, ...rest } = sealAndDecode(writer, head, sent)
@@ -65,20 +65,20 @@ describe("a batch", () => {
       }))
       expect(named).toEqual(sent)
     })
-    fc.assert(law, { numRuns: runs(500) })
+    await fc.assert(law, { numRuns: runs(500) })
   })
 
-  it("stores each method once, and a trace once for consecutive commands", () => {
+  it("stores each method once, and a trace once for consecutive commands", async () => {
     const law = fc.property(header, commands, (head, sent) => {
       const { methods, traces } = sealAndDecode(new BatchWriter(), head, sent)
       expect(methods).toHaveLength(new Set(sent.map((c) => JSON.stringify([c.type, c.member]))).size)
       const named = sent.map(({ trace }) => trace).filter((trace) => trace !== undefined)
       expect(traces).toEqual(named.filter((trace, i) => trace !== named[i - 1]))
     })
-    fc.assert(law, { numRuns: runs(300) })
+    await fc.assert(law, { numRuns: runs(300) })
   })
 
-  it("never exceeds its writer's size estimate, for any header", () => {
+  it("never exceeds its writer's size estimate, for any header", async () => {
     const longest = { client: ClientId("c".repeat(64)), session: SessionId(2 ** 53 - 1) }
     const law = fc.property(commands, (sent) => {
       const writer = fill(new BatchWriter(), sent)
@@ -87,27 +87,27 @@ describe("a batch", () => {
       const number = 2 ** 53 - 100
       expect(writer.seal({ ...longest, number, settledBelow: number }).length).toBeLessThanOrEqual(sizeBytes)
     })
-    fc.assert(law, { numRuns: runs(300) })
+    await fc.assert(law, { numRuns: runs(300) })
   })
 
-  it("resets its writer when it is sealed", () => {
+  it("resets its writer when it is sealed", async () => {
     const law = fc.property(header, commands, commands, (head, first, second) => {
       const used = fill(new BatchWriter(), first)
       used.seal(head)
       expect([used.count, used.sizeBytes]).toEqual([0, new BatchWriter().sizeBytes])
       expect(fill(used, second).seal(head)).toEqual(fill(new BatchWriter(), second).seal(head))
     })
-    fc.assert(law, { numRuns: runs(100) })
+    await fc.assert(law, { numRuns: runs(100) })
   })
 })
 
 describe("a session opening", () => {
-  it("round-trips", () => {
+  it("round-trips", async () => {
     const law = fc.property(header, ({ client, number }) => {
       const opening = decodeEnvelope(CORE_ENTRIES.encode("Opening", { client, number }))
       expect(opening).toEqual({ _tag: "Opening", client, number })
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 })
 
@@ -117,7 +117,7 @@ describe("a corrupted envelope", () => {
     header.map((opening) => CORE_ENTRIES.encode("Opening", opening)),
   )
 
-  it("is malformed or re-encodes to the same bytes", () => {
+  it("is malformed or re-encodes to the same bytes", async () => {
     const counts = { understood: 0, malformed: 0 }
     const law = fc.property(forged(genuine), (bytes) => {
       const envelope = unlessMalformed(() => decodeEnvelope(bytes))
@@ -125,17 +125,17 @@ describe("a corrupted envelope", () => {
       if (envelope?._tag === "Unknown") return envelope.kind === bytes[1]
       return envelope === undefined || rewritten(envelope).equals(bytes)
     })
-    fc.assert(law, { numRuns: runs(4000) })
+    await fc.assert(law, { numRuns: runs(4000) })
     expect(Math.min(counts.understood, counts.malformed)).toBeGreaterThan(runs(4000) / 10)
   })
 
-  it("is malformed if it is truncated or has trailing bytes", () => {
+  it("is malformed if it is truncated or has trailing bytes", async () => {
     const law = fc.property(genuine, (bytes) => {
       const others: Array<Uint8Array> = [Buffer.concat([bytes, Uint8Array.of(0)])]
       for (let end = 0; end < bytes.length; end++) others.push(bytes.subarray(0, end))
       return others.every((other) => unlessMalformed(() => decodeEnvelope(other)) === undefined)
     })
-    fc.assert(law, { numRuns: runs(25) })
+    await fc.assert(law, { numRuns: runs(25) })
   })
 
   const valid: PlainBatch = {

@@ -1,5 +1,5 @@
 import { ErasureCode, Malformed, SHARDS_MAX, unlessMalformed } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { flip } from "./forgery.ts"
 import { runs } from "./runs.ts"
@@ -42,7 +42,7 @@ describe("the shards of an erasure code", () => {
     expect(shards.slice(0, 5).map(([, , third]) => third)).toEqual([0, 0, 0, 0, END])
   })
 
-  it("are the input split into equal pieces, followed by parity", () => {
+  it("are the input split into equal pieces, followed by parity", async () => {
     const shards = new ErasureCode({ data: 3, parity: 2 }).encode(Buffer.from("abcdefgh"))
     expect(shards.slice(0, 3).map((shard) => shard.toString("latin1"))).toEqual(["abc", "def", "gh\x80"])
     const law = fc.property(code, bytes, (some, written) => {
@@ -54,7 +54,7 @@ describe("the shards of an erasure code", () => {
       )
       expect(Buffer.concat(all.slice(0, data)).subarray(0, written.length).equals(written)).toBe(true)
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 
   it("are copies of the input if there is one data shard", () => {
@@ -80,14 +80,14 @@ describe("decoding from enough shards", () => {
     expect(offending).toEqual([])
   })
 
-  it("restores the input in any shard order, also with extra shards", () => {
+  it("restores the input in any shard order, also with extra shards", async () => {
     const law = fc.property(code, bytes, fc.gen(), (some, written, any) => {
       const shards = some.encode(written)
       const indices = shards.map((_, i) => i)
       const chosen = any(fc.shuffledSubarray, indices, { minLength: some.data })
       expect(some.decode(pick(shards, chosen)).equals(written)).toBe(true)
     })
-    fc.assert(law, { numRuns: runs(500) })
+    await fc.assert(law, { numRuns: runs(500) })
   })
 
   it.for([
@@ -103,7 +103,7 @@ describe("decoding from enough shards", () => {
     expect(large.decode(pick(shards, last)).equals(written)).toBe(true)
   })
 
-  it("fails or returns other bytes if a used shard is corrupt, so callers must check a digest", () => {
+  it("fails or returns other bytes if a used shard is corrupt, so callers must check a digest", async () => {
     const law = fc.property(code, bytes, fc.nat(), (some, written, bit) => {
       const shards = some.encode(written)
       const wrong = bit % some.data
@@ -114,7 +114,7 @@ describe("decoding from enough shards", () => {
       const restored = unlessMalformed(() => some.decode(given))
       return shards[0]?.length === 0 || restored === undefined || !restored.equals(written)
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 })
 
@@ -149,7 +149,7 @@ describe("shards are malformed", () => {
     },
   )
 
-  it("unless they re-encode identically, and no other error is thrown", () => {
+  it("unless they re-encode identically, and no other error is thrown", async () => {
     const lengths = fc.nat(4).chain((length) => {
       const shard = fc.oneof(
         fc.uint8Array({ minLength: length, maxLength: length }),
@@ -165,7 +165,7 @@ describe("shards are malformed", () => {
       const again = some.encode(restored)
       for (const [index, shard] of used) expect([...(again[index] ?? [])]).toEqual([...shard])
     })
-    fc.assert(law, { numRuns: runs(2000) })
+    await fc.assert(law, { numRuns: runs(2000) })
   })
 })
 

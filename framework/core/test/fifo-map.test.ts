@@ -1,6 +1,6 @@
 import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8"
 import { runInNewContext } from "node:vm"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { FifoMap } from "@lockstep/core"
 
@@ -18,8 +18,8 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 )
 
 describe("a FifoMap", () => {
-  it("behaves like a Map", () => {
-    fc.assert(
+  it("behaves like a Map", async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const fifo = new FifoMap<number>()
         const map = new Map<number, number>()

@@ -1,4 +1,4 @@
-import fc from "fast-check"
+import * as fc from "fast-check"
 
 /** Generates corrupted bytes: random, or valid ones that are truncated, extended, spliced or bit-flipped. */
 export function forged(genuine: fc.Arbitrary<Uint8Array>): fc.Arbitrary<Uint8Array> {

@@ -1,4 +1,4 @@
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import {
   addScaledBytes,
@@ -64,14 +64,14 @@ describe("GF(256)", () => {
     expect(new Set(ELEMENTS.slice(1).map((exponent) => power(2, exponent))).size).toBe(255)
   })
 
-  it("adds the products of a whole byte array", () => {
+  it("adds the products of a whole byte array", async () => {
     const bytes = fc.uint8Array({ minLength: 17, maxLength: 17 })
     const law = fc.property(bytes, bytes, fc.nat(255), (target, source, factor) => {
       const sum = Uint8Array.from(target)
       addScaledBytes(sum, factor, source)
       expect([...sum]).toEqual([...target].map((byte, i) => byte ^ multiply(factor, source[i] ?? 0)))
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 })
 
@@ -110,7 +110,7 @@ describe("a matrix over GF(256)", () => {
     expect(plain(invertMatrix(rows(matrix)))).toEqual(inverted)
   })
 
-  it("gives the identity when multiplied by its inverse on either side", () => {
+  it("gives the identity when multiplied by its inverse on either side", async () => {
     const matrices = fc
       .integer({ min: 1, max: 6 })
       .chain((size) =>
@@ -123,7 +123,7 @@ describe("a matrix over GF(256)", () => {
       expect(plain(multiplyMatrices(matrix, inverted))).toEqual(identity)
       expect(plain(multiplyMatrices(inverted, matrix))).toEqual(identity)
     })
-    fc.assert(law, { numRuns: runs(500) })
+    await fc.assert(law, { numRuns: runs(500) })
   })
 
   it("with linearly dependent rows has no inverse", () => {

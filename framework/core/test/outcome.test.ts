@@ -15,7 +15,7 @@ import {
   downgradeOutcomeForOldClient,
   withoutErrorMark,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { same, value } from "./canonical/value.ts"
 import { forged } from "./forgery.ts"
@@ -71,35 +71,35 @@ function written(outcomes: ReadonlyArray<Outcome>, form = NO_VALUES.identity): B
 }
 
 describe("the outcomes of a batch", () => {
-  it("are encoded by concatenation", () => {
+  it("are encoded by concatenation", async () => {
     const law = fc.property(fc.array(outcome, { maxLength: 6 }), (outcomes) => {
       const parts = splitOutcomes(written(outcomes), outcomes.length)
       expect(parts).toEqual(outcomes.map((one) => written([one])))
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 
-  it("round-trip in order", () => {
+  it("round-trip in order", async () => {
     const law = fc.property(fc.array(outcome, { maxLength: 6 }), (outcomes) => {
       return same(decodeOutcomes(written(outcomes), outcomes.length), outcomes)
     })
-    fc.assert(law, { numRuns: runs(1000) })
+    await fc.assert(law, { numRuns: runs(1000) })
   })
 
-  it("have equal bytes only if they are equal, because replicas vote on their digest", () => {
+  it("have equal bytes only if they are equal, because replicas vote on their digest", async () => {
     const law = fc.property(outcome, outcome, (a, b) => written([a]).equals(written([b])) === same(a, b))
-    fc.assert(law, { numRuns: runs(1000) })
+    await fc.assert(law, { numRuns: runs(1000) })
   })
 
-  it("are malformed if the count is wrong", () => {
+  it("are malformed if the count is wrong", async () => {
     const law = fc.property(fc.array(outcome, { maxLength: 4 }), fc.nat(8), (outcomes, count) => {
       const read = unlessMalformed(() => decodeOutcomes(written(outcomes), count))
       return (read !== undefined) === (count === outcomes.length)
     })
-    fc.assert(law, { numRuns: runs(300) })
+    await fc.assert(law, { numRuns: runs(300) })
   })
 
-  it("with corrupted bytes are malformed or re-encode to the same bytes", () => {
+  it("with corrupted bytes are malformed or re-encode to the same bytes", async () => {
     const counts = { understood: 0, malformed: 0 }
     const genuine = fc
       .array(outcome, { minLength: 2, maxLength: 2 })
@@ -110,7 +110,7 @@ describe("the outcomes of a batch", () => {
       return read === undefined || written(read, NO_VALUES.wire).equals(bytes)
     })
     const [buffer, marked] = [Buffer.from("001400000400", "hex"), Buffer.from("040b00000000", "hex")]
-    fc.assert(law, { numRuns: runs(2000), examples: [[buffer], [marked]] })
+    await fc.assert(law, { numRuns: runs(2000), examples: [[buffer], [marked]] })
     expect(Math.min(counts.understood, counts.malformed)).toBeGreaterThan(runs(2000) / 10)
   })
 

@@ -1,5 +1,5 @@
 import { partitionOf, Ownership, Partition, partitioningInRefusal } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { text } from "./text.ts"
 
@@ -16,13 +16,13 @@ describe("the partition of an actor", () => {
     expect([2, 3, 8, 64, 1000].map((partitions) => partitionOf({ type, key }, { partitions }))).toEqual(known)
   })
 
-  it("is in range, and is 0 if there is one partition", () => {
+  it("is in range, and is 0 if there is one partition", async () => {
     const law = fc.property(actor, fc.integer({ min: 1, max: 2 ** 20 }), (one, partitions) => {
       const partition = partitionOf(one, { partitions })
       expect(Number.isInteger(partition) && partition >= 0 && partition < partitions).toBe(true)
       expect(partitionOf(one, { partitions: 1 })).toBe(0)
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 
   it("depends on both the type and the key", () => {
@@ -52,11 +52,11 @@ describe("the partition of an actor", () => {
 describe("placement tags", () => {
   const tagged = { partitions: 256, tags: true }
 
-  it("decide alone, in every class, and have a golden value", () => {
+  it("decide alone, in every class, and have a golden value", async () => {
     const law = fc.property(actor, ({ type, key }) => {
       expect(partitionOf({ type, key: `{ada}${key}` }, tagged)).toBe(13)
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 
   it.for(["ada", "{}ada", "{}{ada}", "{ada", "a{da}"])("leave the key %s where it is without them", (key) => {

@@ -10,7 +10,7 @@ import {
   ReplicaId,
   unlessMalformed,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { forged } from "./forgery.ts"
 import { runs } from "./runs.ts"
@@ -37,19 +37,19 @@ const report: fc.Arbitrary<PeerReport> = fc.record({
 })
 
 describe("a peer report", () => {
-  it("round-trips", () => {
+  it("round-trips", async () => {
     const law = fc.property(report, (told) => {
       expect(decodePeerReport(encodePeerReport(told))).toEqual(told)
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 
-  it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
+  it("with corrupted bytes is malformed or re-encodes to the same bytes", async () => {
     const law = fc.property(forged(report.map(encodePeerReport)), (bytes) => {
       const told = unlessMalformed(() => decodePeerReport(bytes))
       return told === undefined || encodePeerReport(told).equals(bytes)
     })
-    fc.assert(law, { numRuns: runs(2000) })
+    await fc.assert(law, { numRuns: runs(2000) })
   })
 
   it("is not decoded from another message type or from empty bytes", () => {

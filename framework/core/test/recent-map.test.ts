@@ -1,4 +1,4 @@
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { ApproximateLruCache } from "@lockstep/core"
 
@@ -15,8 +15,8 @@ const step = fc.record({
 })
 
 describe("a ApproximateLruCache", () => {
-  it("never returns a stale value, and keeps entries used within the last half of its capacity", () => {
-    fc.assert(
+  it("never returns a stale value, and keeps entries used within the last half of its capacity", async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 200, size: "max" }), (steps) => {
         const recent = new ApproximateLruCache<number, Weighed>(100, weigh)
         const all = new Map<number, Weighed>()

@@ -11,7 +11,7 @@ import {
   CORE_ENTRIES,
   unlessMalformed,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { forged } from "./forgery.ts"
 import { runs } from "./runs.ts"
@@ -33,17 +33,17 @@ function rejectionOf(change: Partial<Roster>, source = OPERATOR_SOURCE): string 
 }
 
 describe("a roster in the log", () => {
-  it("round-trips", () => {
+  it("round-trips", async () => {
     const law = fc.property(anyRoster, (roster) => {
       expect(decodeEnvelope(CORE_ENTRIES.encode("Reconfiguration", { roster }))).toEqual({
         _tag: "Reconfiguration",
         roster,
       })
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 
-  it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
+  it("with corrupted bytes is malformed or re-encodes to the same bytes", async () => {
     const law = fc.property(
       forged(anyRoster.map((roster) => CORE_ENTRIES.encode("Reconfiguration", { roster }))),
       (bytes) => {
@@ -54,7 +54,7 @@ describe("a roster in the log", () => {
         )
       },
     )
-    fc.assert(law, { numRuns: runs(2000) })
+    await fc.assert(law, { numRuns: runs(2000) })
   })
 
   it("is accepted from an operator for the next epoch", () => {

@@ -9,7 +9,7 @@ import {
   CORE_ENTRIES,
   unlessMalformed,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { forged } from "./forgery.ts"
 import { runs } from "./runs.ts"
@@ -33,7 +33,7 @@ function rejectionOf(next: Schema, source = OPERATOR_SOURCE): string | undefined
 }
 
 describe("a schema in the log", () => {
-  it("round-trips, and its bytes do not depend on class order", () => {
+  it("round-trips, and its bytes do not depend on class order", async () => {
     const law = fc.property(anySchema, ({ number, versions }) => {
       const bytes = CORE_ENTRIES.encode("Upgrade", { number, versions })
       expect(decodeEnvelope(bytes)).toEqual({ _tag: "Upgrade", schema: { number, versions } })
@@ -41,15 +41,15 @@ describe("a schema in the log", () => {
         CORE_ENTRIES.encode("Upgrade", { number, versions: new Map([...versions].toReversed()) }),
       ).toEqual(bytes)
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 
-  it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
+  it("with corrupted bytes is malformed or re-encodes to the same bytes", async () => {
     const law = fc.property(forged(anySchema.map((one) => CORE_ENTRIES.encode("Upgrade", one))), (bytes) => {
       const envelope = unlessMalformed(() => decodeEnvelope(bytes))
       return envelope?._tag !== "Upgrade" || CORE_ENTRIES.encode("Upgrade", envelope.schema).equals(bytes)
     })
-    fc.assert(law, { numRuns: runs(2000) })
+    await fc.assert(law, { numRuns: runs(2000) })
   })
 
   it("has limits on the number of classes and the length of their names", () => {

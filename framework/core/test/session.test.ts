@@ -7,7 +7,7 @@ import {
   type SessionLimits,
   SessionTable,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { SessionModel } from "./session-model.ts"
 import { runs } from "./runs.ts"
@@ -37,7 +37,7 @@ const step = fc.oneof(
 )
 
 describe("for any log, a session table", () => {
-  it("never executes a command number twice, and returns the first result for a duplicate batch", () => {
+  it("never executes a command number twice, and returns the first result for a duplicate batch", async () => {
     const seen = new Set<string>()
     const law = fc.property(limits, fc.array(step, { maxLength: 120, size: "max" }), (bounds, steps) => {
       const history = new SessionModel(bounds)
@@ -77,13 +77,13 @@ describe("for any log, a session table", () => {
       }
       expect(rooms.map(([found]) => found)).toEqual(rooms.map(([, expected]) => expected))
     })
-    fc.assert(law, { numRuns: runs(200) })
+    await fc.assert(law, { numRuns: runs(200) })
     expect([...seen].toSorted()).toEqual(["Answered", "Expired", "Fresh", "Overlapping", "Settled"])
   })
 })
 
 describe("a correct client's duplicated and reordered batches", () => {
-  it("are each executed once, and duplicates get the first result until it is settled", () => {
+  it("are each executed once, and duplicates get the first result until it is settled", async () => {
     const counts = fc.array(fc.integer({ min: 1, max: 5 }), { minLength: 1, maxLength: 30 })
     const deliveries = fc.array(fc.tuple(fc.nat(), fc.nat(3)), { maxLength: 150 })
     const law = fc.property(counts, deliveries, fc.boolean(), (sizes, order, settles) => {
@@ -107,7 +107,7 @@ describe("a correct client's duplicated and reordered batches", () => {
       }
       expect(executed.size).toBe(batches.length)
     })
-    fc.assert(law, { numRuns: runs(300) })
+    await fc.assert(law, { numRuns: runs(300) })
   })
 })
 
@@ -229,9 +229,9 @@ describe("sessions over the limit", () => {
 })
 
 describe("a session table restored from a checkpoint", () => {
-  it("equals the original, including its evictions", () => {
+  it("equals the original, including its evictions", async () => {
     const batch = fc.record({ session: fc.integer({ min: 1, max: 3 }), bytes: fc.nat(12) })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(batch, { minLength: 1, maxLength: 30 }), fc.nat(30), (batches, takenAt) => {
         const small = { sessionsMax: 3, answerBytesMax: 30, answersMax: 4, answerBytesTotalMax: 20 }
         const table = new SessionTable(small)

@@ -1,4 +1,4 @@
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { expect, it } from "vitest"
 import { runs } from "./runs.ts"
 import { SortedTree, type TreeAggregator } from "../src/sorted-tree.ts"
@@ -7,7 +7,7 @@ const compare = (a: number, b: number): number => a - b
 const evens = (length: number): ReadonlyArray<number> => Array.from({ length }, (_, i) => 2 * i)
 const MAX: TreeAggregator<number, number> = { of: (n) => n, combine: (all) => Math.max(...all) }
 
-it("behaves like a sorted set, and leaves earlier versions unchanged", () => {
+it("behaves like a sorted set, and leaves earlier versions unchanged", async () => {
   const ranges = fc.array(fc.tuple(fc.nat(2000), fc.nat(2000), fc.boolean()), { maxLength: 5 })
   const law = fc.property(fc.nat(1200), ranges, (length, steps) => {
     const model = new Set(evens(length))
@@ -33,7 +33,7 @@ it("behaves like a sorted set, and leaves earlier versions unchanged", () => {
       )
     }
   })
-  fc.assert(law, { numRuns: runs(10) })
+  await fc.assert(law, { numRuns: runs(10) })
 })
 
 it("recomputes the summary of the changed leaf only", () => {

@@ -1,5 +1,5 @@
 import { STATE_TREE_BUCKET_COUNT, bucketDigest, bucketOf, rootDigestOf, StateTree } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "./runs.ts"
 
@@ -14,7 +14,7 @@ function treeOf(rows: Iterable<readonly [string, Uint8Array]>): StateTree {
 }
 
 describe("a state digest", () => {
-  it("depends only on the rows, not on the order of changes", () => {
+  it("depends only on the rows, not on the order of changes", async () => {
     const law = fc.property(changes, fc.nat(5), (given, every) => {
       const tree = new StateTree()
       const rows = new Map<string, Uint8Array>()
@@ -29,10 +29,10 @@ describe("a state digest", () => {
       expect(tree.size).toBe(rows.size)
       expect(tree.root()).toBe(treeOf([...rows].toReversed()).root())
     })
-    fc.assert(law, { numRuns: runs(200) })
+    await fc.assert(law, { numRuns: runs(200) })
   })
 
-  it("changes when a row is added or modified", () => {
+  it("changes when a row is added or modified", async () => {
     const rows = fc.array(fc.tuple(id, fc.uint8Array({ maxLength: 4 })), { maxLength: 20 })
     const law = fc.property(rows, id, (given, other) => {
       const old = new Map(given).get(other)
@@ -44,7 +44,7 @@ describe("a state digest", () => {
       else tree.set(other, old)
       expect(tree.root()).toBe(before)
     })
-    fc.assert(law, { numRuns: runs(200) })
+    await fc.assert(law, { numRuns: runs(200) })
   })
 
   it("can be computed a few buckets at a time", () => {

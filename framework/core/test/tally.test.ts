@@ -1,5 +1,5 @@
 import { voteRequirementFor, ReplicaId, type VoteTallyStatus, VoteTally } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "./runs.ts"
 
@@ -57,7 +57,7 @@ describe("a tally of 2f+1 replicas that needs f+1 votes", () => {
     }),
   )
 
-  it("always decides, and only on a correct statement, for any votes of f faulty replicas in any order", () => {
+  it("always decides, and only on a correct statement, for any votes of f faulty replicas in any order", async () => {
     const law = fc.property(election, ({ faults, liars, lies, positions, lost, order }) => {
       const { replicas, votes: needed } = voteRequirementFor(faults, "byzantine")
       const members = names.slice(0, replicas)
@@ -78,12 +78,12 @@ describe("a tally of 2f+1 replicas that needs f+1 votes", () => {
       }
       expect(tally.status._tag).toBe("Decided")
     })
-    fc.assert(law, { numRuns: runs(1000) })
+    await fc.assert(law, { numRuns: runs(1000) })
   })
 })
 
 describe("a tally", () => {
-  it("is Impossible exactly when no future votes could decide it", () => {
+  it("is Impossible exactly when no future votes could decide it", async () => {
     const seen = new Set<string>()
     const law = fc.property(ballot, ({ needed, replicas, votes }) => {
       const tally = new VoteTally({ needed, replicas })
@@ -98,11 +98,11 @@ describe("a tally", () => {
         { needed: 2, replicas: pair, votes: Array.from(said, (one, i) => vote(ReplicaId(`r${i}`), one, 0)) },
       ],
     )
-    fc.assert(law, { numRuns: runs(1000) + examples.length, examples })
+    await fc.assert(law, { numRuns: runs(1000) + examples.length, examples })
     expect([...seen].toSorted()).toEqual(["Decided", "Impossible", "Waiting"])
   })
 
-  it("is Decided as soon as enough votes match, and never changes its decision", () => {
+  it("is Decided as soon as enough votes match, and never changes its decision", async () => {
     const law = fc.property(ballot, ({ needed, replicas, votes }) => {
       const tally = new VoteTally({ needed, replicas })
       const holders = (statement: string | undefined): number =>
@@ -115,10 +115,10 @@ describe("a tally", () => {
       }
       return decided === undefined || holders(decided) >= needed
     })
-    fc.assert(law, { numRuns: runs(1000) })
+    await fc.assert(law, { numRuns: runs(1000) })
   })
 
-  it("counts each member's first vote for its latest position, and classifies the other votes", () => {
+  it("counts each member's first vote for its latest position, and classifies the other votes", async () => {
     const law = fc.property(ballot, ({ replicas, votes }) => {
       const tally = new VoteTally({ needed: 99, replicas })
       const counted = new Map<ReplicaId, Vote>()
@@ -130,7 +130,7 @@ describe("a tally", () => {
       expect([...tally.votes]).toEqual([...counted].map(([replica, { statement }]) => [replica, statement]))
       expect(tally.missing).toEqual(replicas.filter((replica) => !counted.has(replica)))
     })
-    fc.assert(law, { numRuns: runs(1000) })
+    await fc.assert(law, { numRuns: runs(1000) })
   })
 
   it("is Waiting before the first vote", () => {

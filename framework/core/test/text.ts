@@ -1,4 +1,4 @@
-import fc from "fast-check"
+import * as fc from "fast-check"
 
 /** One Unicode code point from any plane. fast-check's own unit takes a second to initialize. */
 export const character: fc.Arbitrary<string> = fc

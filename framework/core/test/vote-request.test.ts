@@ -7,7 +7,7 @@ import {
   SessionId,
   unlessMalformed,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { forged } from "./forgery.ts"
 import { runs } from "./runs.ts"
@@ -20,19 +20,19 @@ const ask: fc.Arbitrary<VoteRequest> = fc.record({
 })
 
 describe("a vote request", () => {
-  it("round-trips", () => {
+  it("round-trips", async () => {
     const law = fc.property(ask, (asked) => {
       expect(decodeVoteRequest(encodeVoteRequest(asked))).toEqual(asked)
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 
-  it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
+  it("with corrupted bytes is malformed or re-encodes to the same bytes", async () => {
     const law = fc.property(forged(ask.map(encodeVoteRequest)), (bytes) => {
       const asked = unlessMalformed(() => decodeVoteRequest(bytes))
       return asked === undefined || encodeVoteRequest(asked).equals(bytes)
     })
-    fc.assert(law, { numRuns: runs(2000) })
+    await fc.assert(law, { numRuns: runs(2000) })
   })
 
   it("is not decoded from another message type or from empty bytes", () => {

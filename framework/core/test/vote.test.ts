@@ -20,7 +20,7 @@ import {
   splitVote,
   unlessMalformed,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { forged } from "./forgery.ts"
 import { runs } from "./runs.ts"
@@ -55,29 +55,29 @@ const spans: fc.Arbitrary<VoteTraceSpanIds> = fc
 const text = (said: VoteStatement): string => encodeVoteStatement(said).toString("latin1")
 
 describe("a vote statement", () => {
-  it("round-trips", () => {
+  it("round-trips", async () => {
     const law = fc.property(statement, (said) => {
       expect(decodeVoteStatement(text(said))).toEqual(said)
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 
-  it("encodes every field, so equal bytes mean equal statements", () => {
+  it("encodes every field, so equal bytes mean equal statements", async () => {
     const law = fc.property(statement, statement, (said, other) => {
       for (const part of Object.keys(said) as ReadonlyArray<keyof VoteStatement>) {
         const changed: VoteStatement = { ...said, [part]: other[part] }
         expect(text(changed) === text(said)).toBe(other[part] === said[part])
       }
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 
-  it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
+  it("with corrupted bytes is malformed or re-encodes to the same bytes", async () => {
     const law = fc.property(forged(statement.map(encodeVoteStatement)), (bytes) => {
       const said = unlessMalformed(() => decodeVoteStatement(Buffer.from(bytes).toString("latin1")))
       return said === undefined || encodeVoteStatement(said).equals(bytes)
     })
-    fc.assert(law, { numRuns: runs(3000) })
+    await fc.assert(law, { numRuns: runs(3000) })
   })
 
   it("accepts only lower-case hexadecimal digests", () => {
@@ -90,7 +90,7 @@ describe("a vote statement", () => {
 })
 
 describe("a vote", () => {
-  it("carries any statement bytes and the outcomes", () => {
+  it("carries any statement bytes and the outcomes", async () => {
     const bytes = fc.uint8Array({ maxLength: 300 })
     const law = fc.property(replica, bytes, bytes, (by, said, outcomes) => {
       const [message, ...more] = encodeVote(by, said, outcomes)
@@ -104,7 +104,7 @@ describe("a vote", () => {
         bytes: Buffer.from(outcomes),
       })
     })
-    fc.assert(law, { numRuns: runs(300) })
+    await fc.assert(law, { numRuns: runs(300) })
   })
 
   it("has no parts without outcomes, and one part with empty outcomes", () => {
@@ -148,7 +148,7 @@ describe("a vote", () => {
     expect(() => decodeVote(voteOf(0, 0, Buffer.of(1)))).toThrow(Malformed)
   })
 
-  it("carries span ids without changing the statement or the outcomes", () => {
+  it("carries span ids without changing the statement or the outcomes", async () => {
     const bytes = fc.option(fc.uint8Array({ maxLength: 300 }), { nil: undefined })
     const law = fc.property(
       replica,
@@ -162,7 +162,7 @@ describe("a vote", () => {
         expect(encodeVote(by, said, outcomes, new Map())).toEqual([untraced])
       },
     )
-    fc.assert(law, { numRuns: runs(300) })
+    await fc.assert(law, { numRuns: runs(300) })
   })
 
   it("with large outcomes carries span ids only in its first message, and every message fits in NATS", () => {
@@ -200,7 +200,7 @@ describe("a vote", () => {
     expect(() => decodeVote(voteOf(1, 0, Buffer.of(), fixedReplica, Buffer.of(9), named))).toThrow(Malformed)
   })
 
-  it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
+  it("with corrupted bytes is malformed or re-encodes to the same bytes", async () => {
     const outcomes = fc.option(fc.uint8Array({ maxLength: 20 }), { nil: undefined })
     const named = fc.option(spans, { nil: undefined })
     const genuine = fc
@@ -213,7 +213,7 @@ describe("a vote", () => {
       const ids = vote.spans && [...vote.spans]
       return voteOf(vote.parts, vote.part, vote.bytes, vote.replica, said, ids).equals(bytes)
     })
-    fc.assert(law, { numRuns: runs(3000) })
+    await fc.assert(law, { numRuns: runs(3000) })
   })
 })
 

@@ -1,7 +1,7 @@
 import { defineActors, type ExecutionResult, Executor } from "@lockstep/actor"
 import { encode, ReplicaId } from "@lockstep/core"
 import { CrdtDocument, VersionVector, WriterId } from "@lockstep/replication/crdt"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import {
   ActorError,
   Command,
@@ -78,9 +78,9 @@ function after(batches: ReadonlyArray<Batch>): Uint8Array | undefined {
   return last?.outcomes
 }
 
-it("leaves CRDTs as if the failed commands of a batch had never run", () => {
+it("leaves CRDTs as if the failed commands of a batch had never run", async () => {
   const command = fc.tuple(fc.array(fc.tuple(fc.nat(6), fc.nat(3))), fc.boolean())
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.array(command), { maxLength: 3 }), (batches) => {
       expect(after(batches)).toEqual(after(batches.map((batch) => batch.filter(([, fails]) => !fails))))
     }),

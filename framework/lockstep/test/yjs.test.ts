@@ -2,7 +2,7 @@ import { crdtFieldsAdapter, CrdtDocument } from "@lockstep/replication/crdt"
 import { ReplicaId } from "@lockstep/core"
 import { Command, LWWRegister, ORMap, Query, Replicated } from "lockstep"
 import { YDoc } from "lockstep/yjs"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { applyUpdate, Doc, encodeStateAsUpdate, type Map as YMap, type Text } from "yjs"
 import { runs } from "../../core/test/runs.ts"
@@ -118,7 +118,7 @@ function twoAuthors(edits: ReadonlyArray<number>): { updates: ReadonlyArray<Uint
   return { updates, text: ann.getText("body").toJSON() }
 }
 
-it("keeps two authors' updates in any order, across sites, restarts and compactions", () => {
+it("keeps two authors' updates in any order, across sites, restarts and compactions", async () => {
   const numbers = fc.noShrink(fc.noBias(fc.array(fc.nat(9999), { minLength: 120, maxLength: 120 })))
   const law = fc.property(numbers, numbers, fc.constantFrom(5, 30, 1000), (edits, dice, delayMax) => {
     const { updates, text } = twoAuthors(edits)
@@ -142,7 +142,7 @@ it("keeps two authors' updates in any order, across sites, restarts and compacti
       expect(peer.actor.text).toBe(text)
     }
   })
-  fc.assert(law, { numRuns: runs(20, 4) })
+  await fc.assert(law, { numRuns: runs(20, 4) })
 })
 
 describe("the Yjs document in memory", () => {
@@ -228,7 +228,7 @@ const act: fc.Arbitrary<Act> = fc.oneof(
   fc.record({ _tag: fc.constantFrom("Hear", "Hear", "Join"), at, other: at }),
 )
 
-it("converges to the same bytes and keeps every unerased letter, whether operations or states are exchanged", () => {
+it("converges to the same bytes and keeps every unerased letter, whether operations or states are exchanged", async () => {
   const law = fc.property(fc.array(act, { maxLength: 60, size: "max" }), (acts) => {
     const peers = [replica("a"), replica("b"), replica("c")] as const
     const records: Array<Made | undefined> = []
@@ -260,5 +260,5 @@ it("converges to the same bytes and keeps every unerased letter, whether operati
     for (const other of others) expect(other.row).toEqual(one.row)
     expect(new Set(one.actor.text)).toEqual(standing)
   })
-  fc.assert(law, { numRuns: runs(100) })
+  await fc.assert(law, { numRuns: runs(100) })
 })

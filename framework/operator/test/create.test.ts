@@ -121,6 +121,7 @@ describe("a group", () => {
   })
 
   it("defaults to production, which rejects a single log copy", async () => {
+    // oxlint-disable-next-line typescript/no-unnecessary-type-assertion -- the compiler needs it
     const error = await rejection(create("safe", { environment: undefined as never }))
     expect(error).toBeInstanceOf(UnsafeSetting)
     expect(error.message).toMatch(/num_replicas is 1 but must be 3 or 5/)

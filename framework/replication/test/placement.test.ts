@@ -1,5 +1,5 @@
 import { ReplicaId } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import {
   placementObstacleOf,
@@ -35,11 +35,11 @@ const copiesOf = (before: Voters, after: Voters) =>
   after.flatMap((voters, i) => voters.filter((one) => !before[i]?.includes(one))).length
 
 describe("the placement of partitions", () => {
-  it("has voters in different zones, evens out each zone, and is stable, after any change of the pool", () => {
+  it("has voters in different zones, evens out each zone, and is stable, after any change of the pool", async () => {
     const pools = fc
       .tuple(fc.integer({ min: 3, max: 12 }), fc.integer({ min: 3, max: 6 }), fc.integer({ min: 1, max: 3 }))
       .map((sizes) => poolOf(...sizes))
-    fc.assert(
+    await fc.assert(
       fc.property(pools, pools, fc.integer({ min: 1, max: 40 }), (first, pool, partitions) => {
         const plan = replan(pool, found(first, partitions))
         for (const voters of plan)

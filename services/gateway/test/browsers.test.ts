@@ -179,6 +179,7 @@ describe("authorize", () => {
 })
 
 it("a webhook ignores its sender's idempotency key, and refuses a form that it would garble", async () => {
+  // oxlint-disable-next-line typescript/no-unnecessary-type-assertion -- the compiler needs it
   await using gateway = mount({ authorize: undefined as never, webhooks: { "Hook.receive": "web" } })
   const headers = {
     "idempotency-key": "k",
@@ -215,6 +216,7 @@ describe("a web page", () => {
   })
 
   it('of this machine may call an open gateway that lists "loopback"', async () => {
+    // oxlint-disable-next-line typescript/no-unnecessary-type-assertion -- the compiler needs it
     await using gateway = mount({ callers: "open", authorize: undefined as never, origins: ["loopback"] })
     const statusOf = async (origin: string) =>
       (await gateway.as("", `GET ${ACCOUNTS}/a/balance`, { origin })).status

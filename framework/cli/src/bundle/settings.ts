@@ -5,7 +5,7 @@ import { TYPE_IMPORT_PLUGIN } from "./elision.ts"
 import { standardDecoratorsPlugin } from "./standard-decorators.ts"
 
 /** The oldest Node version that runs a release. Code is compiled for it, whichever Node builds the release. */
-export const NODE_TARGET = "node22.19"
+export const NODE_TARGET = "node26"
 
 /**
  * Returns the bundler's options for the actors module `file`. `lockstep dev` and `lockstep build` share them,

@@ -1,4 +1,3 @@
-import { ResourceStack } from "@lockstep/nats"
 import {
   type ActorInspection,
   type DissentInspection,
@@ -109,7 +108,7 @@ function inspectActor(
 
 async function showDissents(address: Address, { last, json }: InspectOptions): Promise<void> {
   const groups = await withProject(address, async ({ api }) => api.groups.map(({ name }) => name))
-  await using stack = new ResourceStack()
+  await using stack = new AsyncDisposableStack()
   const lists = await Promise.all(
     groups.map(async (group) => {
       const inspector = stack.use(await openInspector({ ...address.options, group }))

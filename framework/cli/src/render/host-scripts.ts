@@ -167,7 +167,7 @@ is_older() { [ "$(printf '%s\n' "$1" "$2" | sort -t. -k1,1n -k2,2n -k3,3n | head
 check_node() {
   found=$(node -p process.versions.node 2>/dev/null) ||
     refuse "No Node was found in $PATH, where systemd looks for it." "install Node $node_version"
-  ! is_older "$found" 22.19.0 || refuse "Node $found is too old." "install Node $node_version"
+  ! is_older "$found" 26.0.0 || refuse "Node $found is too old." "install Node $node_version"
   [ "$found" = "$node_version" ] || [ $other_node = yes ] ||
     refuse "This host has Node $found, but the release was built and checked with Node $node_version." \
       "install Node $node_version, or render with Node $found. All hosts need the same version. To install anyway, add --other-node"

@@ -1,4 +1,4 @@
-import { type Connection, deleteStream, listGroups, openConnection, ResourceStack } from "@lockstep/nats"
+import { type Connection, deleteStream, listGroups, openConnection } from "@lockstep/nats"
 import { erasedActorsIn, erasedNameOf, checkUnblocked } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
@@ -194,7 +194,7 @@ async function carryOutOrCleanUp(
   timeoutMs: number,
 ): Promise<void> {
   const { targets } = plan
-  await using locks = new ResourceStack()
+  await using locks = new AsyncDisposableStack()
   for (const target of targets) locks.use(await target.begin())
   const isReplacing = targets.some((target) => target.isReplacing)
   using interruption = deferInterruption(

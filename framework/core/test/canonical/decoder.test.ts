@@ -9,7 +9,7 @@ import {
   unlessMalformed,
   NO_VALUES,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { flip } from "../forgery.ts"
 import { fields, value } from "./value.ts"
@@ -61,23 +61,23 @@ describe("decoding", () => {
     expect(counts.accepted).toBe(4 + 4 * 128 + 7)
   })
 
-  it("accepts only canonical encodings among random bytes", () => {
-    fc.assert(
+  it("accepts only canonical encodings among random bytes", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => void obeys(bytes)),
       { numRuns: runs(3000) },
     )
   })
 
-  it("accepts only canonical encodings among near-valid values", () => {
+  it("accepts only canonical encodings among near-valid values", async () => {
     const counts = { accepted: 0, malformed: 0 }
-    fc.assert(
+    await fc.assert(
       fc.property(plausible, (bytes) => void counts[obeys(bytes)]++),
       { numRuns: runs(3000) },
     )
     expect(counts.accepted).toBeGreaterThan(runs(3000) / 50)
   })
 
-  it("accepts only canonical encodings among near-valid states", () => {
+  it("accepts only canonical encodings among near-valid states", async () => {
     const counts = { accepted: 0, malformed: 0 }
     const pair = fc.tuple(
       fc.constantFrom("b", "a", "0", "1", "10", "4294967294", "4294967295", "\uD800"),
@@ -88,7 +88,7 @@ describe("decoding", () => {
       .map((pairs) =>
         Buffer.concat([Buffer.of(16, pairs.length), ...pairs.flat().map((part) => encode(part))]),
       )
-    fc.assert(
+    await fc.assert(
       fc.property(state, (bytes) => void counts[stateObeys(bytes)]++),
       { numRuns: runs(2000) },
     )
@@ -96,30 +96,30 @@ describe("decoding", () => {
     expect(counts.malformed).toBeGreaterThan(runs(2000) / 8)
   })
 
-  it("accepts only canonical encodings among values with one bit flipped", () => {
+  it("accepts only canonical encodings among values with one bit flipped", async () => {
     const law = fc.property(value, (original) => {
       const bytes = encode(original).subarray(0, 60)
       for (let bit = 0; bit < bytes.length * 8; bit++) obeys(flip(bytes, bit))
     })
-    fc.assert(law, { numRuns: runs(60) })
+    await fc.assert(law, { numRuns: runs(60) })
   })
 
-  it("accepts only canonical encodings among states with one bit flipped", () => {
+  it("accepts only canonical encodings among states with one bit flipped", async () => {
     const law = fc.property(fields, (original) => {
       const bytes = encodeState(original).subarray(0, 60)
       for (let bit = 0; bit < bytes.length * 8; bit++) stateObeys(flip(bytes, bit))
     })
-    fc.assert(law, { numRuns: runs(60) })
+    await fc.assert(law, { numRuns: runs(60) })
   })
 
-  it("rejects truncated values and trailing bytes", () => {
+  it("rejects truncated values and trailing bytes", async () => {
     const law = fc.property(value, fc.uint8Array({ minLength: 1, maxLength: 3 }), (original, more) => {
       const bytes = encode(original)
       const others: Array<Uint8Array> = [Buffer.concat([bytes, more])]
       for (let end = 0; end < bytes.length; end++) others.push(bytes.subarray(0, end))
       return others.every((other) => obeys(other) === "malformed")
     })
-    fc.assert(law, { numRuns: runs(100) })
+    await fc.assert(law, { numRuns: runs(100) })
   })
 })
 

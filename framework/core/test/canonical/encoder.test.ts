@@ -8,7 +8,7 @@ import {
   Unsupported,
   LEGACY_FORM,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { same, value } from "./value.ts"
 import { runs } from "../runs.ts"
@@ -147,23 +147,23 @@ describe("an arbitrary value", () => {
     withSet: true,
     withSparseArray: true,
     withTypedArray: true,
-    withUnicodeString: true,
+    stringUnit: "binary",
   })
 
-  it("is rejected or round-trips, with no silent loss", () => {
+  it("is rejected or round-trips, with no silent loss", async () => {
     const law = fc.property(anything, (candidate) => {
       const bytes = attempt(() => encode(candidate))
       return bytes === undefined || same(decode(bytes), candidate)
     })
-    fc.assert(law, { numRuns: runs(3000) })
+    await fc.assert(law, { numRuns: runs(3000) })
   })
 
-  it("in a state is rejected or restored exactly", () => {
+  it("in a state is rejected or restored exactly", async () => {
     const law = fc.property(anything, (field) => {
       const bytes = attempt(() => encodeLegacyState({ field }))
       expect(bytes === undefined ? { field } : decodeState(bytes)).toStrictEqual({ field })
     })
-    fc.assert(law, { numRuns: runs(3000) })
+    await fc.assert(law, { numRuns: runs(3000) })
   })
 })
 
@@ -199,14 +199,14 @@ describe("nesting depth", () => {
 })
 
 describe("a shared reference", () => {
-  it("is encoded twice in a value, and rejected in a state, which must be a tree", () => {
+  it("is encoded twice in a value, and rejected in a state, which must be a tree", async () => {
     const containers = value.filter((part) => typeof part === "object" && part !== null)
     const law = fc.property(containers, (part) => {
       expect(decode(encode([part, part]))).toHaveLength(2)
       const { path, reason } = refusal(() => encodeLegacyState({ a: { part }, b: new Map([["k", part]]) }))
       expect([path, reason]).toEqual(['state.b.get("k")', expect.stringMatching(/reachable by two paths/)])
     })
-    fc.assert(law, { numRuns: runs(100) })
+    await fc.assert(law, { numRuns: runs(100) })
   })
 
   it("includes a buffer under two views, which a restore would separate", () => {

@@ -17,7 +17,7 @@ import {
   ValueClasses,
   writeState,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { Random } from "../../../testing/src/scheduler/random.ts"
 import {
@@ -86,11 +86,11 @@ describe("data in a field", () => {
     expect(reload(fields)["far"]).toHaveLength(4e9 + 1)
   })
 
-  it("has the bytes of Lockstep 0.2.0 if that version can store it", () => {
+  it("has the bytes of Lockstep 0.2.0 if that version can store it", async () => {
     const law = fc.property(ordinaryFields, (fields) =>
       encodeState(fields).equals(encodeState(fields, LEGACY_FORM)),
     )
-    fc.assert(law, { numRuns: runs(1000) })
+    await fc.assert(law, { numRuns: runs(1000) })
   })
 
   it("has pinned bytes for each later tag", () => {

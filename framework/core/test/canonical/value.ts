@@ -1,5 +1,5 @@
 import type { CanonicalValue } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { text } from "../text.ts"
 
 const key = fc.oneof(

@@ -10,7 +10,7 @@ import {
   type Provider,
 } from "@lockstep/actor"
 import { printableLines } from "@lockstep/core"
-import { type Server, startServer, startSiteCluster, ResourceStack } from "@lockstep/nats"
+import { type Server, startServer, startSiteCluster } from "@lockstep/nats"
 import { linkGroups } from "@lockstep/operator"
 import {
   ActorLogPrinter,
@@ -208,8 +208,8 @@ export async function developSites(
   }: Omit<DevelopOptions, "partitions" | "tags" | "storage"> = {},
 ): Promise<DevelopedSites> {
   const dependencies = providersOf(replaced)
-  const stack = new ResourceStack()
-  const close = stack.release
+  const stack = new AsyncDisposableStack()
+  const close = (): Promise<void> => stack.disposeAsync()
   try {
     const sites = stack.use(await startSiteCluster({ sites: count }))
     const onEvent = listener ?? stderrReporterFor(actors, sites.urls[0] ?? "")

@@ -26,7 +26,7 @@ import { LockstepExceptionFilter } from "./exception-filter.ts"
  */
 export abstract class LockstepClient {} // oxlint-disable-line typescript/no-extraneous-class, typescript/no-unsafe-declaration-merging -- an injection token
 /** The provider has all members of a {@link Client}. */
-export interface LockstepClient extends Client {}
+export interface LockstepClient extends Client {} // oxlint-disable-line typescript/no-unsafe-declaration-merging -- the same token
 
 /** Options for `LockstepModule.forRoot()`. */
 export interface LockstepModuleOptions extends ConnectOptions {

@@ -201,7 +201,7 @@ function parseCreds(source: string, text: string): Omit<Credentials, "key"> {
   try {
     // The library accepts only LF, and needs one at the end.
     const authenticator = credsAuthenticator(Buffer.from(`${text.replaceAll("\r\n", "\n").trim()}\n`))
-    authenticator("") // throws if the file is malformed
+    void authenticator("") // it is synchronous, and throws if the file is malformed
     const claims = Buffer.from(JWT.exec(text)?.[1] ?? "", "base64url").toString()
     const { exp = 0 } = JSON.parse(claims) as { readonly exp?: number } // used only in a message
     const whyRejected = (): string =>

@@ -65,11 +65,11 @@ export function dialFirstRespondingServer(
       void openHandshake(address, { options, signal: over.signal }).then((answer) => {
         open--
         const handshake = "wire" in answer ? answer : undefined
-        if (over.signal.aborted) return handshake?.wire.discard()
+        if (over.signal.aborted) return handshake?.wire.disconnect()
         if (handshake !== undefined && handshake.info.ldm !== true && isAcceptable(handshake.info))
           return end(handshake)
         if ("cause" in answer) failures.set(address.listen, answer.cause)
-        handshake?.wire.discard()
+        handshake?.wire.disconnect()
         return tryNext()
       })
     }
@@ -88,7 +88,7 @@ export async function timeGreetings(
   const time = async (address: Server): Promise<void> => {
     const answer = await openHandshake(address, dialing)
     if (!("wire" in answer)) return
-    answer.wire.discard()
+    answer.wire.disconnect()
     const { server_name: name, ldm } = answer.info
     if (ldm !== true && !times.has(name)) times.set(name, performance.now() - startMs)
   }
@@ -108,7 +108,7 @@ async function openHandshake(
   try {
     return { wire, info: await Promise.race([wire.greet(options), givenUp]) }
   } catch (cause) {
-    wire.discard()
+    wire.disconnect()
     return { cause }
   } finally {
     cancelTimeout()

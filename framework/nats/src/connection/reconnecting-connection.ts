@@ -1,3 +1,4 @@
+import { lookup } from "node:dns/promises"
 import { setTimeout as sleep } from "node:timers/promises"
 import {
   ClosedConnectionError,
@@ -16,7 +17,6 @@ import {
   type ServerInfo,
   TimeoutError,
 } from "@nats-io/transport-node"
-import { nodeResolveHost } from "@nats-io/transport-node/lib/node_transport.js"
 import type { Login } from "../auth/login.ts"
 import { type ServerAddress, ServerAddressList } from "./addresses.ts"
 import {
@@ -227,10 +227,9 @@ export class ReconnectingConnection extends ProtocolHandler {
     return super.flush(answer)
   }
 
-  override processInfo(bytes: Uint8Array): void {
-    super.processInfo(bytes)
-    if (this.info !== undefined && "remote_account" in this.info)
-      this.account = String(this.info.remote_account)
+  override processInfo(info: ServerInfo, ignoresClusterUpdates: boolean): void {
+    super.processInfo(info, ignoresClusterUpdates)
+    if ("remote_account" in info) this.account = String(info.remote_account)
   }
 
   override processPong(): void {
@@ -265,7 +264,7 @@ export class ReconnectingConnection extends ProtocolHandler {
   end(): void {
     this.#shutdown.abort()
     clearInterval(this.#checkTimer)
-    this.#activeTransport?.discard()
+    this.#activeTransport?.disconnect()
   }
 
   /**
@@ -364,7 +363,7 @@ export class ReconnectingConnection extends ProtocolHandler {
       ({ server_id: id }) => id !== excludedId,
       { options: this.options, signal: this.#shutdown.signal },
     )
-    handshake?.wire.discard()
+    handshake?.wire.disconnect()
     return handshake?.info
   }
 
@@ -378,11 +377,11 @@ export class ReconnectingConnection extends ProtocolHandler {
   }
 
   async #logIn(wire: SocketTransport): Promise<void> {
-    this.#activeTransport?.discard()
+    this.#activeTransport?.disconnect()
     Object.assign(this, { info: undefined, lastError: undefined })
     this.resetOutbound()
     this.#activeTransport = wire
-    this.transport = wire
+    Object.assign(this, { transport: wire }) // it lacks only what the replaced dial loop would call
     // Account for the PING that the library sends with CONNECT.
     const answer = deferred<void>()
     answer.catch(() => undefined)
@@ -398,7 +397,7 @@ export class ReconnectingConnection extends ProtocolHandler {
       this.#read(wire)
       await answer
     } catch (cause) {
-      wire.discard()
+      wire.disconnect()
       throw cause
     } finally {
       cancelTimeout()
@@ -474,12 +473,16 @@ export class ReconnectingConnection extends ProtocolHandler {
  * out.
  */
 async function resolveAddress(address: ServerAddress): Promise<ReadonlyArray<Endpoint>> {
-  const lookup = address.resolve({ fn: nodeResolveHost }).catch(() => undefined)
+  const resolving = address.resolve({ fn: lookUpAddresses }).catch(() => undefined)
   const tooLong = deferred<undefined>()
   const cancelTimeout = setStallTolerantTimeout(HANDSHAKE_TIMEOUT_MS, () => tooLong.resolve())
-  const servers = (await Promise.race([lookup, tooLong])) ?? address.resolves ?? [address]
+  const servers = (await Promise.race([resolving, tooLong])) ?? address.resolves ?? [address]
   cancelTimeout()
   return servers.map((server) => ({ address, server }))
+}
+
+async function lookUpAddresses(host: string): Promise<Array<string>> {
+  return (await lookup(host, { all: true })).map(({ address }) => address)
 }
 
 /** Makes room for all of a message that has begun to arrive. The library would allocate thrice its size, in steps. */

@@ -30,7 +30,7 @@ export async function runCommand(command, args, limitS, options = {}) {
     const { killed, stderr, stdout } = /** @type {import("node:child_process").ExecFileException} */ (cause)
     const why = killed
       ? `timed out after ${limitS} s`
-      : (stderr || stdout || "").trim() || describeError(cause)
+      : String(stderr || stdout || "").trim() || describeError(cause)
     throw new Error(`${command} ${args.join(" ")}: ${why}`, { cause })
   }
 }

@@ -1,5 +1,5 @@
 // Installs a nats-server binary without root and without modifying the system. This is plain JavaScript with
-// no workspace imports, so a fresh clone can run it on Node 20 before anything is built.
+// no workspace imports, so a fresh clone can run it before anything is built.
 import { mkdir, mkdtemp, readdir, rename, rm, stat } from "node:fs/promises"
 import { homedir } from "node:os"
 import { isAbsolute, join } from "node:path"

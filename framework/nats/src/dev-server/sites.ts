@@ -1,7 +1,6 @@
 import { openConnection } from "../connection/connection.ts"
 import { findFreePorts } from "./free-ports.ts"
 import { type Cluster, type ServerOptions, startServer } from "./server.ts"
-import { ResourceStack } from "../resource-stack.ts"
 import { TcpRelay } from "./tcp-relay.ts"
 import { readStreamInfo } from "../log/stream.ts"
 
@@ -22,7 +21,7 @@ export interface SiteCluster extends Cluster {
 export async function startSiteCluster(
   options: ServerOptions & { readonly sites?: number } = {},
 ): Promise<SiteCluster> {
-  const stack = new ResourceStack()
+  const stack = new AsyncDisposableStack()
   try {
     const ports = await findFreePorts(options.sites ?? 3)
     // One relay in front of each server's cluster port.
@@ -38,7 +37,7 @@ export async function startSiteCluster(
     const servers = await Promise.all(starting)
     for (const server of servers) stack.use(server)
     await Promise.all(servers.map(({ url }) => waitForElection(url)))
-    const stop = stack.release
+    const stop = (): Promise<void> => stack.disposeAsync()
     return {
       servers,
       urls: servers.map(({ url }) => url),
@@ -48,7 +47,7 @@ export async function startSiteCluster(
       [Symbol.asyncDispose]: stop,
     }
   } catch (cause) {
-    await stack.release()
+    await stack.disposeAsync()
     throw cause
   }
 }

@@ -1,5 +1,5 @@
 import { ReplicaId } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
 import { compareHlcTimestamps, HybridClock, type HlcTimestamp, WriterId } from "../../src/crdt/index.ts"
@@ -7,7 +7,7 @@ import { compareHlcTimestamps, HybridClock, type HlcTimestamp, WriterId } from "
 const [a, b] = [WriterId(ReplicaId("a"), "1"), WriterId(ReplicaId("b"), "1")]
 
 describe("a hybrid clock", () => {
-  it("exceeds every stamp it has issued or observed, and tracks the wall clock", () => {
+  it("exceeds every stamp it has issued or observed, and tracks the wall clock", async () => {
     const wall = fc.double({ min: 0, max: 20, noNaN: true })
     const heard = fc.record({ ms: fc.nat(20), count: fc.nat(3), writer: fc.constant(b) })
     const law = fc.property(fc.array(fc.tuple(wall, fc.option(heard))), (steps) => {
@@ -24,7 +24,7 @@ describe("a hybrid clock", () => {
         last = next
       }
     })
-    fc.assert(law, { numRuns: runs(1000) })
+    await fc.assert(law, { numRuns: runs(1000) })
   })
 
   it("flags a stamp that is further ahead than the clock error bound", () => {

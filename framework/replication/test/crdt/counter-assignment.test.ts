@@ -1,4 +1,4 @@
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { crdtFieldsAdapter } from "../../src/crdt/index.ts"
 import { exportedFieldsOf } from "../../src/crdt/readable-fields.ts"
@@ -67,7 +67,7 @@ describe("an imported counter", () => {
     expect(totalsOf(a)).toEqual([7, 1])
   })
 
-  it("has the total of its model in random histories, and converges", () => {
+  it("has the total of its model in random histories, and converges", async () => {
     const actions = fc.constantFrom("add", "assign", "delete", "join", "hear")
     const steps = fc.array(fc.tuple(actions, fc.nat(2), fc.nat(2), fc.integer({ min: -3, max: 9 })), {
       minLength: 20,
@@ -89,7 +89,7 @@ describe("an imported counter", () => {
       for (const peer of peers) for (const { made } of history) peer.hear(made)
       expect(new Set(peers.map(({ row }) => row.toString("hex"))).size).toBe(1)
     })
-    fc.assert(holds)
+    await fc.assert(holds)
   })
 
   it("pins its bytes", () => {

@@ -1,5 +1,5 @@
 import { Malformed, ReplicaId } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
 import { crdtFieldsAdapter, CrdtDocument, VersionVector, WriterId } from "../../src/crdt/index.ts"
@@ -50,13 +50,13 @@ function unlessMalformed<Result>(run: () => Result): Result | undefined {
 }
 
 describe("a document's encoding", () => {
-  it("is canonical: corrupted bytes are malformed or encode another document", () => {
+  it("is canonical: corrupted bytes are malformed or encode another document", async () => {
     const { row } = populated()
     const law = fc.property(damaged(row), (bytes) => {
       const read = unlessMalformed(() => CrdtDocument.decode(bytes))
       expect(read?.encode() ?? bytes).toEqual(bytes)
     })
-    fc.assert(law, { numRuns: runs(20_000) })
+    await fc.assert(law, { numRuns: runs(20_000) })
   })
 
   it("takes under 20 bytes for a register overwritten ten times, and none for a removed one", () => {
@@ -71,7 +71,7 @@ describe("a document's encoding", () => {
 })
 
 describe("encoded operations", () => {
-  it("change nothing if they are malformed", () => {
+  it("change nothing if they are malformed", async () => {
     const { row, operations } = populated()
     const law = fc.property(damaged(operations), (bytes) => {
       const document = CrdtDocument.decode(row)
@@ -79,7 +79,7 @@ describe("encoded operations", () => {
       expect(lost !== undefined || document.encode().equals(row)).toBe(true)
       expect(CrdtDocument.decode(document.encode()).encode()).toEqual(document.encode())
     })
-    fc.assert(law, { numRuns: runs(20_000) })
+    await fc.assert(law, { numRuns: runs(20_000) })
   })
 
   it("take under 170 bytes for 10 changed keys of 10,000, and under 5,000 bytes for 1,000", () => {

@@ -1,4 +1,4 @@
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
 import { compareHlcTimestamps, lastWriteWinsFieldsAdapter } from "../../src/crdt/index.ts"
@@ -23,7 +23,7 @@ const act = fc.record({
 })
 
 describe("under lastWriteWins()", () => {
-  it("each field takes the assignment with the greatest stamp, from any replica", () => {
+  it("each field takes the assignment with the greatest stamp, from any replica", async () => {
     const law = fc.property(fc.array(act, { maxLength: 40 }), (acts) => {
       const peers = NAMES.map((name) => new Peer(name, lastWriteWinsFieldsAdapter, Profile))
       const made: Array<Made & { readonly field: (typeof FIELDS)[number]; readonly value: number }> = []
@@ -49,7 +49,7 @@ describe("under lastWriteWins()", () => {
       }
       for (const { actor } of peers) expect(actor).toMatchObject(winners)
     })
-    fc.assert(law, { numRuns: runs(2000) })
+    await fc.assert(law, { numRuns: runs(2000) })
   })
 
   it("a causally later write wins even if its replica's clock is behind", () => {

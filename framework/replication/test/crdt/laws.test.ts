@@ -1,4 +1,4 @@
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
 import { crdtFieldsAdapter, CrdtDocument, VersionVector } from "../../src/crdt/index.ts"
@@ -138,7 +138,7 @@ function timeOf({ stamp: { ms, count, writer } }: Made): number {
 const history = fc.oneof(actsOf(step), actsOf(narrowStep))
 
 describe("CRDT values", () => {
-  it("match the causal reference model after every step", () => {
+  it("match the causal reference model after every step", async () => {
     const law = fc.property(history, fc.boolean(), (acts, folds) => {
       const world = new World({ folds })
       for (const each of acts) {
@@ -147,10 +147,10 @@ describe("CRDT values", () => {
         expect(picture(at.actor)).toEqual(pictureOf(world.past(at)))
       }
     })
-    fc.assert(law, { numRuns: runs(2000, 50) })
+    await fc.assert(law, { numRuns: runs(2000, 50) })
   })
 
-  it("have identical bytes after the same changes, whether received as operations or as states", () => {
+  it("have identical bytes after the same changes, whether received as operations or as states", async () => {
     const law = fc.property(history, fc.boolean(), (acts, folds) => {
       const world = new World({ folds })
       for (const each of acts) world.do(each)
@@ -161,16 +161,16 @@ describe("CRDT values", () => {
       })
       for (const other of others) expect(other).toBe(one)
     })
-    fc.assert(law, { numRuns: runs(2000, 100) })
+    await fc.assert(law, { numRuns: runs(2000, 100) })
   })
 
-  it("round-trip through their encoding", () => {
+  it("round-trip through their encoding", async () => {
     const law = fc.property(history, (acts) => {
       const world = new World({ folds: true })
       for (const each of acts) world.do(each)
       for (const { row } of world.peers) expect(CrdtDocument.decode(row).encode()).toEqual(row)
     })
-    fc.assert(law, { numRuns: runs(1000) })
+    await fc.assert(law, { numRuns: runs(1000) })
   })
 })
 
@@ -184,26 +184,26 @@ describe("merging", () => {
     return [document, seen]
   }
   const bytes = ([document]: State): string => document.encode().toString("hex")
-  const law = (check: (a: State, b: State, c: State) => void): void => {
+  const law = async (check: (a: State, b: State, c: State) => void): Promise<void> => {
     const property = fc.property(history, (acts) => {
       const world = new World({ folds: false })
       for (const each of acts) world.do(each)
       const [a, b, c] = world.peers.map(({ document, seen }): State => [document, seen])
       if (a !== undefined && b !== undefined && c !== undefined) check(a, b, c)
     })
-    fc.assert(property, { numRuns: runs(1000) })
+    await fc.assert(property, { numRuns: runs(1000) })
   }
 
-  it("is commutative, associative and idempotent", () => {
-    law((a, b, c) => {
+  it("is commutative, associative and idempotent", async () => {
+    await law((a, b, c) => {
       expect(bytes(joined(a, b))).toBe(bytes(joined(b, a)))
       expect(bytes(joined(joined(a, b), c))).toBe(bytes(joined(a, joined(b, c))))
       expect(bytes(joined(a, a))).toBe(bytes(a))
     })
   })
 
-  it("only grows the version vector, and merging an input again changes nothing", () => {
-    law((a, b) => {
+  it("only grows the version vector, and merging an input again changes nothing", async () => {
+    await law((a, b) => {
       const both = joined(a, b)
       expect(both[1].covers(a[1]) && both[1].covers(b[1])).toBe(true)
       expect([bytes(joined(both, a)), bytes(joined(both, b))]).toEqual([bytes(both), bytes(both)])

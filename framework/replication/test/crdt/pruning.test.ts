@@ -1,5 +1,5 @@
 import { ReplicaId } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
 import { type NodeChange, encodeChanges } from "../../src/crdt/change.ts"
@@ -50,7 +50,7 @@ const step = fc.record({
   ),
 })
 
-it("planned prunings converge through operations or state merges, for any stable vector", () => {
+it("planned prunings converge through operations or state merges, for any stable vector", async () => {
   const law = fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
     const replicas = [new Replica(), new Replica(), new Replica()] as const
     const records: Array<Made> = []
@@ -76,5 +76,5 @@ it("planned prunings converge through operations or state merges, for any stable
     for (const replica of replicas) for (const made of records) replica.hear(made)
     for (const { document } of replicas) expect(document.encode()).toEqual(replicas[0].document.encode())
   })
-  fc.assert(law, { numRuns: runs(2000) })
+  await fc.assert(law, { numRuns: runs(2000) })
 })

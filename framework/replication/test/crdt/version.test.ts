@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter, Malformed, ReplicaId } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
 import { VersionVector, WriterId } from "../../src/crdt/index.ts"
@@ -20,7 +20,7 @@ const merged = (one: VersionVector, other: VersionVector): VersionVector => {
 }
 
 describe("a version vector", () => {
-  it("is a set of dots: merge is union, meet is intersection, covers is inclusion", () => {
+  it("is a set of dots: merge is union, meet is intersection, covers is inclusion", async () => {
     const dots = WRITERS.flatMap((writer) => [1, 2, 3, 4].map((seq) => ({ writer, seq })))
     const law = fc.property(vector, vector, (one, other) => {
       for (const dot of dots) {
@@ -30,10 +30,10 @@ describe("a version vector", () => {
       expect(one.covers(other)).toBe(dots.every((dot) => one.has(dot) || !other.has(dot)))
       expect(merged(other, one.difference(other)).entries()).toEqual(merged(one, other).entries())
     })
-    fc.assert(law, { numRuns: runs(1000) })
+    await fc.assert(law, { numRuns: runs(1000) })
   })
 
-  it("round-trips, and rejects a duplicate writer", () => {
+  it("round-trips, and rejects a duplicate writer", async () => {
     const law = fc.property(vector, (given) => {
       const writer = new ByteWriter()
       given.encode(writer)
@@ -41,7 +41,7 @@ describe("a version vector", () => {
       expect(VersionVector.decode(reader).entries()).toEqual(given.entries())
       reader.end()
     })
-    fc.assert(law, { numRuns: runs(1000) })
+    await fc.assert(law, { numRuns: runs(1000) })
     const twice = Buffer.from("\u0002\u0003a~1\u0001\u0003a~1\u0001")
     expect(() => VersionVector.decode(new ByteReader(twice))).toThrow(Malformed)
   })

@@ -1,14 +1,14 @@
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { ActorLocks } from "../../src/replica/actor-locks.ts"
 
 const turn = fc.uniqueArray(fc.constantFrom("a", "b", "c"), { minLength: 1 })
 
 describe("actor locks", () => {
-  it("are exclusive per actor, granted in arrival order, and never wait for unrelated actors", () => {
+  it("are exclusive per actor, granted in arrival order, and never wait for unrelated actors", async () => {
     const steps = fc.array(fc.oneof(turn, fc.constant("end" as const)), { maxLength: 40, size: "max" })
-    fc.assert(
-      fc.property(steps, fc.infiniteStream(fc.nat()), (all, choices) => {
+    await fc.assert(
+      fc.property(steps, fc.iterator(fc.nat(), { minLength: Infinity }), (all, choices) => {
         const locks = new ActorLocks()
         const open: Array<{ readonly actors: ReadonlyArray<string>; hasBegun: boolean; end: () => void }> = []
         const end = (): void => {

@@ -1,5 +1,5 @@
 import { DELETED_ROW } from "@lockstep/actor"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { DirtyRows } from "../../src/storage/dirty-rows.ts"
 
@@ -73,8 +73,8 @@ class Pair {
 }
 
 describe("dirty rows", () => {
-  it("match the records for any sequence of commits, checkpoints and rollbacks", () => {
-    fc.assert(
+  it("match the records for any sequence of commits, checkpoints and rollbacks", async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 60, size: "max" }), (steps) => {
         const pair = new Pair()
         for (const [what, id] of steps) {

@@ -1,5 +1,5 @@
 import { OpaqueValue, valueClass } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { fromJson, InvalidJson, parseJson, stringifyJson, toJson } from "../../src/description/json.ts"
 
@@ -31,7 +31,7 @@ describe("the JSON form", () => {
     })
   })
 
-  it("gives every value back through JSON text", () => {
+  it("gives every value back through JSON text", async () => {
     const key = fc.oneof(fc.string(), fc.constantFrom("$map", "$object", "$value", "$undefined", "__proto__"))
     const values = [
       fc.bigInt(),
@@ -41,7 +41,7 @@ describe("the JSON form", () => {
       fc.string(),
       fc.constantFrom(null, undefined, true),
     ]
-    fc.assert(
+    await fc.assert(
       fc.property(fc.anything({ key, values, withMap: true, withSet: true, maxDepth: 3 }), (value) => {
         expect(fromJson(parseJson(stringifyJson(toJson(value, { exact: true }))))).toEqual(value)
       }),

@@ -19,7 +19,7 @@ import {
   SessionId,
   type VoteStatement,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest"
 import { actors, Counter } from "../actors.ts"
 import { caughtUp, equal } from "../../../../test/groups/hosts.ts"
@@ -301,7 +301,7 @@ describe("random bytes", () => {
       return kind === "vote" ? vote : ["peer.main.0.r0", report()]
     }
     const messages = fc.array(message, { minLength: 20, maxLength: 60 })
-    const property = fc.asyncProperty(messages, async (given) => {
+    const property = fc.property(messages, async (given) => {
       for (const { kind, edits, noise } of given) {
         const [subject, bytes] = sound(kind)
         intruder.connection.publish(subject, noise ?? edited(bytes, edits))

@@ -11,7 +11,7 @@ import {
 } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { afterAll, beforeEach, describe, expect, it } from "vitest"
 import { files, fifty, openJournal, reopened, written } from "./open-journal.ts"
 import { runs } from "../../../core/test/runs.ts"
@@ -166,7 +166,7 @@ describe("overwriting a suffix", () => {
       { maxLength: 25 },
     )
     await fc.assert(
-      fc.asyncProperty(writes, async (given) => {
+      fc.property(writes, async (given) => {
         folder = mkdtempSync(join(root, "property-"))
         const { journal, reported, put, settled } = openJournal(folder, { segmentBytesMax: 90 })
         let model: Array<string> = []

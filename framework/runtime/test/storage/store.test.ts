@@ -4,7 +4,7 @@ import { join } from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import { bucketDigest, bucketOf, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import type { CheckpointChanges } from "@lockstep/replication"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { afterAll, describe, expect, it } from "vitest"
 import { CheckpointStore } from "../../src/storage/store.ts"
 import { runs } from "../../../core/test/runs.ts"
@@ -221,7 +221,7 @@ describe("a checkpoint store", () => {
     other.close()
   })
 
-  it("holds exactly the rows of its checkpoints after any sequence of writes, pruning and restarts", () => {
+  it("holds exactly the rows of its checkpoints after any sequence of writes, pruning and restarts", async () => {
     const row = fc.option(fc.stringMatching(/^[a-z]{1,9}$/), { nil: undefined })
     const step = fc.record({
       rows: fc.dictionary(fc.constantFrom(...ids), row, { minKeys: 1 }),
@@ -229,7 +229,7 @@ describe("a checkpoint store", () => {
       behind: fc.nat(6),
       isOpenedAgain: fc.boolean(),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 1, maxLength: 15 }), (steps) => {
         const of = place()
         let store = new CheckpointStore(folder, of)

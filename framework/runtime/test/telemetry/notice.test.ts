@@ -1,5 +1,5 @@
 import { ClientId, encode, TYPE_OR_METHOD_NAME_LENGTH_MAX } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import {
   decodeRetroactiveTraceRequest,
@@ -26,19 +26,19 @@ const notice = fc.record({
 })
 
 describe("a dissent notice", () => {
-  it("round-trips", () => {
+  it("round-trips", async () => {
     const law = fc.property(notice, (said) => {
       expect(decodeRetroactiveTraceRequest(encodeRetroactiveTraceRequest(said))).toEqual(said)
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 
-  it("decodes arbitrary bytes to undefined, without throwing", () => {
+  it("decodes arbitrary bytes to undefined, without throwing", async () => {
     const nonsense = fc.oneof(
       fc.uint8Array({ maxLength: 200 }),
       fc.jsonValue().map((value) => encode(value)),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(nonsense, (bytes) => decodeRetroactiveTraceRequest(bytes) === undefined),
       { numRuns: runs(1000) },
     )
@@ -71,7 +71,7 @@ describe("a dissent notice", () => {
 })
 
 describe("a notice reply", () => {
-  it("round-trips, and cannot be mistaken for a vote", () => {
+  it("round-trips, and cannot be mistaken for a vote", async () => {
     const spans = fc.dictionary(fc.nat().map(String), fc.stringMatching(/^[0-9a-f]{16}$/), {
       maxKeys: CALLS_PER_TRACE_REQUEST_MAX,
     })
@@ -81,12 +81,12 @@ describe("a notice reply", () => {
       expect([isRetroactiveTraceReply(bytes), bytes[0] === 0x56 || bytes[0] === 0x57]).toEqual([true, false])
       expect(decodeRetroactiveTraceReply(bytes)).toEqual(told)
     })
-    fc.assert(law)
+    await fc.assert(law)
   })
 
-  it("decodes arbitrary bytes to undefined, without throwing", () => {
+  it("decodes arbitrary bytes to undefined, without throwing", async () => {
     const nonsense = fc.uint8Array({ maxLength: 200 })
-    fc.assert(
+    await fc.assert(
       fc.property(nonsense, (bytes) => decodeRetroactiveTraceReply(bytes) === undefined),
       { numRuns: runs(1000) },
     )

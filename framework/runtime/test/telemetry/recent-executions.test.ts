@@ -1,4 +1,4 @@
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import {
   RECENT_EXECUTIONS_MAX,
@@ -46,7 +46,7 @@ describe("recent executions", () => {
     expect([6, 7, 8].map((seq) => recent.find(seq)?.outcomes !== undefined)).toEqual([true, false, true])
   })
 
-  it("keep outcomes intact or not at all, for any sequence of sizes", () => {
+  it("keep outcomes intact or not at all, for any sequence of sizes", async () => {
     const sizes = fc.array(fc.integer({ min: 0, max: Math.floor(RECENT_OUTCOME_BYTES_MAX / 3) }), {
       minLength: 1,
       maxLength: 40,
@@ -65,7 +65,7 @@ describe("recent executions", () => {
       const all = lengths.reduce((sum, length) => sum + length, 0)
       expect(kept).toBeGreaterThan(Math.min(all, RECENT_OUTCOME_BYTES_MAX / 3) - 1)
     })
-    fc.assert(law, { numRuns: runs(30) })
+    await fc.assert(law, { numRuns: runs(30) })
   })
 
   it("keep their full byte capacity after wrapping around", () => {

@@ -7,7 +7,7 @@ import {
   ROOT_CONTEXT,
   trace,
 } from "@opentelemetry/api"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import {
   BAGGAGE_ENTRIES_MAX,
@@ -64,7 +64,7 @@ describe("a call's trace context", () => {
     )
   })
 
-  it("round-trips tracestate verbatim, and baggage entry by entry", () => {
+  it("round-trips tracestate verbatim, and baggage entry by entry", async () => {
     const members = fc.array(
       fc.tuple(
         fc.stringMatching(/^[a-z][a-z0-9_*/-]{0,10}$/),
@@ -72,7 +72,7 @@ describe("a call's trace context", () => {
       ),
       { maxLength: 20 },
     )
-    fc.assert(
+    await fc.assert(
       fc.property(members, fc.dictionary(names, values, { maxKeys: 10 }), (state, entries) => {
         const tracestate = createTraceState(state.map((member) => member.join("=")).join(",")).serialize()
         const context = decodeTraceContext(
@@ -85,12 +85,12 @@ describe("a call's trace context", () => {
     )
   })
 
-  it("stays within its size limits, and always keeps the traceparent", () => {
+  it("stays within its size limits, and always keeps the traceparent", async () => {
     const long = fc.dictionary(names, fc.string({ unit: "grapheme", minLength: 200, maxLength: 2000 }), {
       minKeys: 5,
       maxKeys: 20,
     })
-    fc.assert(
+    await fc.assert(
       fc.property(long, (entries) => {
         const text = encodeBaggage(withEntries(entries), Object.keys(entries))
         expect(text.length).toBeLessThanOrEqual(BAGGAGE_LENGTH_MAX)
@@ -146,12 +146,12 @@ describe("a call's trace context", () => {
     expect([stateIn(context), entriesIn(context)]).toEqual([undefined, {}])
   })
 
-  it("never throws on malformed input, and is rejected if oversized or followed by extra lines", () => {
+  it("never throws on malformed input, and is rejected if oversized or followed by extra lines", async () => {
     const damaged = fc.tuple(fc.nat(200), fc.string()).map(([at, text]) => {
       const whole = `${TRACEPARENT}\nvendor=1,other=2\ntenant=acme,region=eu`
       return whole.slice(0, at) + text + whole.slice(at + text.length)
     })
-    fc.assert(fc.property(fc.oneof(fc.string(), damaged), (text) => void decodeTraceContext(text)))
+    await fc.assert(fc.property(fc.oneof(fc.string(), damaged), (text) => void decodeTraceContext(text)))
     expect(decodeTraceContext(`${TRACEPARENT}\n\n\nmore`)).toBeUndefined()
     expect(decodeTraceContext(`${TRACEPARENT}\n\n${"x".repeat(100_000)}`)).toBeUndefined()
   })

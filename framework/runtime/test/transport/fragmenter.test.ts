@@ -1,4 +1,4 @@
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { Fragmenter } from "../../src/transport/fragmenter.ts"
 import { runs } from "../../../core/test/runs.ts"
@@ -6,7 +6,7 @@ import { runs } from "../../../core/test/runs.ts"
 const PART = 512 * 1024
 
 describe("a fragmented peer message", () => {
-  it("is reassembled at any size", () => {
+  it("is reassembled at any size", async () => {
     const sizes = fc.oneof(fc.nat(100), fc.nat(4 * PART), fc.constantFrom(PART, PART + 1, 2 * PART))
     const law = fc.property(fc.array(sizes, { minLength: 1, maxLength: 4 }), (lengths) => {
       const [from, to] = [new Fragmenter(), new Fragmenter()]
@@ -20,7 +20,7 @@ describe("a fragmented peer message", () => {
         expect(arrived.every((whole) => whole === undefined)).toBe(true)
       }
     })
-    fc.assert(law, { numRuns: runs(50) })
+    await fc.assert(law, { numRuns: runs(50) })
   })
 
   it("is dropped if a fragment is lost, and the next message arrives", () => {

@@ -1,5 +1,5 @@
 import { Malformed } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import {
   decodeCheckpointTransferMessage,
@@ -35,11 +35,11 @@ describe("a transfer message", () => {
     expect(decodeCheckpointTransferMessage(encodeCheckpointTransferMessage(message))).toEqual(message)
   })
 
-  it("throws only Malformed on corrupt bytes", () => {
+  it("throws only Malformed on corrupt bytes", async () => {
     const damaged = fc
       .tuple(fc.constantFrom(...messages.map(encodeCheckpointTransferMessage)), fc.nat(), fc.nat(255))
       .map(([bytes, at, value]) => Buffer.from(bytes).fill(value, at % bytes.length, (at % bytes.length) + 1))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(fc.uint8Array({ maxLength: 60 }), damaged), (bytes) => {
         expect(complaintOf(bytes) ?? new Malformed("none")).toBeInstanceOf(Malformed)
       }),

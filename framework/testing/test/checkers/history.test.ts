@@ -9,7 +9,7 @@ import {
   canonicalJsonOf,
   writeHistory,
 } from "@lockstep/testing"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 
 const key = fc.oneof(fc.string(), fc.constantFrom("$bigint", "$$", "$", "__proto__", "constructor", "7"))
@@ -67,8 +67,8 @@ const add: Operation = {
 const addLine = `{"client":"c1","key":"k","call":1,"return":2.5,"input":["add",1],"output":{"returned":3}}`
 
 describe("a history file", () => {
-  it("round-trips operations in order", () => {
-    fc.assert(
+  it("round-trips operations in order", async () => {
+    await fc.assert(
       fc.property(fc.array(operation), (operations) =>
         isDeepStrictEqual(readHistory(writeHistory(operations)), operations),
       ),

@@ -6,7 +6,7 @@ import {
   registerModel,
   type SequentialModel,
 } from "@lockstep/testing"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { KNOWN_HISTORIES } from "./known-histories.ts"
 import { happened, OBJECTS, small } from "./sequential-objects.ts"
@@ -41,8 +41,8 @@ describe.each(Object.entries(OBJECTS))("for a %s, the checker", (_, object) => {
     lost: fc.constantFrom(0, 0.02),
   })
 
-  it("accepts atomic executions, with any overlap and with lost results", () => {
-    fc.assert(
+  it("accepts atomic executions, with any overlap and with lost results", async () => {
+    await fc.assert(
       fc.property(long, ({ seed, clients, lost }) => {
         const operations = happened(new Random(seed), object, { clients, calls: 30, lost })
         expect(checkLinearizability(operations, object.model)._tag).toBe("Linearizable")
@@ -51,9 +51,9 @@ describe.each(Object.entries(OBJECTS))("for a %s, the checker", (_, object) => {
     )
   })
 
-  it("agrees with brute force on correct and on corrupted histories", () => {
+  it("agrees with brute force on correct and on corrupted histories", async () => {
     const seen = { right: 0, wrong: 0 }
-    fc.assert(
+    await fc.assert(
       fc.property(small(object), (operations) => {
         const expected = isLinearByTrying(operations, object.model)
         seen[expected ? "right" : "wrong"]++
@@ -64,12 +64,12 @@ describe.each(Object.entries(OBJECTS))("for a %s, the checker", (_, object) => {
     expect(Math.min(seen.right, seen.wrong)).toBeGreaterThan(150)
   })
 
-  it("ignores the unit and origin of times, and the order in which operations are listed", () => {
+  it("ignores the unit and origin of times, and the order in which operations are listed", async () => {
     const moved = fc.record({
       by: fc.integer({ min: -1000, max: 1000 }),
       times: fc.integer({ min: 1, max: 9 }),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(small(object), moved, fc.nat(), (operations, { by, times }, seed) => {
         const time = (at: number): number => at * times + by
         const other = operations.map((operation) => ({
@@ -83,8 +83,8 @@ describe.each(Object.entries(OBJECTS))("for a %s, the checker", (_, object) => {
     )
   })
 
-  it("reports a valid prefix and the calls that cannot follow it", () => {
-    fc.assert(
+  it("reports a valid prefix and the calls that cannot follow it", async () => {
+    await fc.assert(
       fc.property(small(object), (operations) => {
         const verdict = checkLinearizability(operations, object.model)
         if (verdict._tag !== "NotLinearizable") return
@@ -102,10 +102,10 @@ describe.each(Object.entries(OBJECTS))("for a %s, the checker", (_, object) => {
 })
 
 describe("the checker", () => {
-  it("finds a single wrong result among hundreds", () => {
+  it("finds a single wrong result among hundreds", async () => {
     const { counter } = OBJECTS
     const adding = { ...counter, input: (random: Random) => ["add", random.integer(1, 9)] }
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(), fc.nat(399), fc.integer({ min: -9, max: 9 }), (seed, at, off) => {
         const operations = happened(new Random(seed), adding, { clients: 8, calls: 50, lost: 0 })
         const wrong = operations.map((operation, i) => (i === at ? plus(operation, off) : operation))

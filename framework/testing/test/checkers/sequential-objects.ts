@@ -9,7 +9,7 @@ import {
   registerModel,
   type SequentialModel,
 } from "@lockstep/testing"
-import fc from "fast-check"
+import * as fc from "fast-check"
 
 /** A sequential implementation and the model that specifies it. */
 export interface SequentialObject {

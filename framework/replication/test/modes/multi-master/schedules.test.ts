@@ -98,8 +98,8 @@ describe.each([
   it(
     "replicas converge on a state that has each acknowledged write exactly once",
     { timeout: 600_000 },
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
           const played = play(steps, options)
           expect(played.states).toBe(1)
@@ -114,8 +114,8 @@ describe.each([
   it(
     "replicas converge with no duplicated write, even if disks revert to backups",
     { timeout: 600_000 },
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(fc.array(fc.oneof({ weight: 5, arbitrary: step }, loss), { maxLength: 40 }), (steps) => {
           const played = play(steps, options)
           expect(played.states).toBe(1)

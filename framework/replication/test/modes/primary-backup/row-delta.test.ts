@@ -1,7 +1,7 @@
 import { Command, Query, Replicated } from "@lockstep/actor"
 import { encode, encodeState, Malformed, sliceOf } from "@lockstep/core"
 import { primaryBackup } from "@lockstep/replication"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { decodeMessage, encodeAcknowledgement } from "../../../src/modes/primary-backup/message.ts"
 import { hasDeltas } from "../../../src/modes/primary-backup/record.ts"
@@ -10,7 +10,7 @@ import { Call, value } from "../../harness/call.ts"
 import { type Group, LinkedGroups } from "./linked-groups.ts"
 
 describe("a delta", () => {
-  it("restores any row", () => {
+  it("restores any row", async () => {
     const piece = fc.oneof(fc.uint8Array({ maxLength: 5 }), fc.tuple(fc.nat(400), fc.nat(400)))
     const bases = fc.constantFrom(1, 255).chain((max) => fc.uint8Array({ max, maxLength: 400, size: "max" }))
     const property = fc.property(bases, fc.array(piece), (base, pieces) => {
@@ -18,7 +18,7 @@ describe("a delta", () => {
       const delta = createDelta(base, row)
       return delta === undefined || (applyDelta(base, delta).equals(row) && 2 * delta.length <= row.length)
     })
-    fc.assert(property, { numRuns: 1000 })
+    await fc.assert(property, { numRuns: 1000 })
   })
 
   it("keeps its format, and fits no other row", () => {

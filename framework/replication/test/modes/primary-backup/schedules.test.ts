@@ -30,8 +30,8 @@ describe("with one faulty replica at a time,", () => {
   it.each(SAFE)(
     "every acknowledged write is applied once, and no write twice ($clientKey)",
     { timeout: 600_000 },
-    (mode) => {
-      fc.assert(
+    async (mode) => {
+      await fc.assert(
         fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
           const { value, acknowledged, unknown } = play(mode, steps)
           expect(value).toBeGreaterThanOrEqual(acknowledged)
@@ -42,8 +42,8 @@ describe("with one faulty replica at a time,", () => {
     },
   )
 
-  it("an asynchronous group loses no more than its failovers report", { timeout: 600_000 }, () => {
-    fc.assert(
+  it("an asynchronous group loses no more than its failovers report", { timeout: 600_000 }, async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
         const { value, acknowledged, unknown, window } = play(ASYNCHRONOUS, steps)
         expect(value).toBeGreaterThanOrEqual(Math.max(0, acknowledged - window))

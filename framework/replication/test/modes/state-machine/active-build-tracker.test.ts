@@ -1,5 +1,5 @@
 import { type Build, type Digest, digest, Epoch, initialRoster, ReplicaId } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { type StateMachineEnvelope } from "@lockstep/replication"
 import { ActiveBuildTracker } from "../../../src/modes/state-machine/active-build-tracker.ts"
@@ -223,8 +223,8 @@ const step = fc.oneof(
   }),
 )
 
-it("a tracker restored from a checkpoint matches one that read the whole log", () => {
-  fc.assert(
+it("a tracker restored from a checkpoint matches one that read the whole log", async () => {
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 60 }), fc.nat(60), (steps, cut) => {
       const log = settled()
       const late = new TestLog()

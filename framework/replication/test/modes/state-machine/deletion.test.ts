@@ -22,7 +22,7 @@ import {
   stateMachine,
   STATE_MACHINE_ENTRIES,
 } from "@lockstep/replication"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../../core/test/runs.ts"
 import { Checkpointer } from "../../../src/modes/state-machine/checkpoint.ts"
@@ -138,8 +138,8 @@ describe("replicas that differ in eviction and checkpoint progress", () => {
     idempotencyKey: fc.constantFrom(undefined, undefined, "a", "b"),
   })
 
-  it("agree on results, keys, size, digest and stored rows while actors come and go", () => {
-    fc.assert(
+  it("agree on results, keys, size, digest and stored rows while actors come and go", async () => {
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 20, maxLength: 40 }), (steps) => {
         const tables = [
           new Table("resident"),

@@ -11,7 +11,7 @@ import {
   SessionId,
   CORE_ENTRIES,
 } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { byzantine } from "../../counter.ts"
 import { type Call, value } from "../../harness/call.ts"
@@ -47,8 +47,8 @@ function entry(seq: number, payload: Uint8Array = Buffer.from("?")): Entry {
 }
 
 describe("a state machine replica", () => {
-  it("reaches the same state however the log is split into deliveries", () => {
-    fc.assert(
+  it("reaches the same state however the log is split into deliveries", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.integer({ min: 1, max: 5 }), { minLength: 1, maxLength: 20 }), (pieces) => {
         const w = world()
         for (let i = 0; i < 20; i++) w.client.issue("add", `k${i % 3}`, i)
@@ -126,8 +126,8 @@ describe("a state machine replica", () => {
     expect(w.network.toClient).toEqual([vote])
   })
 
-  it("keeps running when entries and requests are malformed", () => {
-    fc.assert(
+  it("keeps running when entries and requests are malformed", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 60 }), { maxLength: 20 }), (garbage) => {
         const w = opened()
         for (const bytes of garbage) w.put(bytes)

@@ -1,4 +1,4 @@
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { byzantine, Counter, LyingCounter, ThrowingCounter } from "../../counter.ts"
 import { type Call, value } from "../../harness/call.ts"
@@ -33,23 +33,27 @@ type Step = typeof step extends fc.Arbitrary<infer Value> ? Value : never
 const builds = { correct: Counter, lying: LyingCounter, throwing: ThrowingCounter }
 
 describe("the state machine mode, under any schedule with one faulty replica", () => {
-  it("returns the correct result for every call and executes it exactly once", { timeout: 600_000 }, () => {
-    const fault = fc.record({ replica: fc.nat(2), build: fc.constantFrom("correct", "lying", "throwing") })
-    fc.assert(
-      fc.property(fc.array(step, { minLength: 20, maxLength: 150 }), fault, (steps, faulty) => {
-        const w = new Cluster(byzantine, { limits: { deadlineMs: 1e9, windowMax: 4 } })
-        const name = w.names[faulty.replica] ?? w.names[0]
-        if (name === undefined) return
-        const build = { actors: [builds[faulty.build]] }
-        w.restart(name, build)
-        const calls: Array<Call> = []
-        for (const next of steps) act(w, next, calls, () => w.restart(name, build))
-        settle(w)
-        check(w, calls)
-      }),
-      { numRuns: runs(5000, 150) },
-    )
-  })
+  it(
+    "returns the correct result for every call and executes it exactly once",
+    { timeout: 600_000 },
+    async () => {
+      const fault = fc.record({ replica: fc.nat(2), build: fc.constantFrom("correct", "lying", "throwing") })
+      await fc.assert(
+        fc.property(fc.array(step, { minLength: 20, maxLength: 150 }), fault, (steps, faulty) => {
+          const w = new Cluster(byzantine, { limits: { deadlineMs: 1e9, windowMax: 4 } })
+          const name = w.names[faulty.replica] ?? w.names[0]
+          if (name === undefined) return
+          const build = { actors: [builds[faulty.build]] }
+          w.restart(name, build)
+          const calls: Array<Call> = []
+          for (const next of steps) act(w, next, calls, () => w.restart(name, build))
+          settle(w)
+          check(w, calls)
+        }),
+        { numRuns: runs(5000, 150) },
+      )
+    },
+  )
 })
 
 function act(w: Cluster, next: Step, calls: Array<Call>, restart: () => void): void {

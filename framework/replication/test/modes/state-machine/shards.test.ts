@@ -1,6 +1,6 @@
 import { bucketDigest, bucketOf } from "@lockstep/core"
 import { erasureCoded, stateMachine } from "@lockstep/replication"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { encodeBucket, bucketOfRow } from "../../../src/storage/bucket.ts"
 import { CheckpointShards } from "../../../src/modes/state-machine/shards.ts"
@@ -51,8 +51,8 @@ const rows = fc.dictionary(
 )
 
 describe("checkpoint shards", () => {
-  it("restore every bucket from any sufficient set of replicas, after any changes", () => {
-    fc.assert(
+  it("restore every bucket from any sufficient set of replicas, after any changes", async () => {
+    await fc.assert(
       fc.property(
         coding,
         fc.array(rows, { minLength: 1, maxLength: 6 }),

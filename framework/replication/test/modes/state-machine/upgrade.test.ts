@@ -1,6 +1,6 @@
 import { WrongBuild } from "@lockstep/actor"
 import { Epoch, OPERATOR_SOURCE, CORE_ENTRIES } from "@lockstep/core"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { keptSchema, Tallies } from "./tallies.ts"
 import { mode, sharded, Tally, TallyOfHundredths, TallyOfTenths } from "../../tally.ts"
@@ -322,7 +322,7 @@ describe("an upgrade under any order of events", () => {
   /** With f = 1, only this replica may lose its state. */
   const unlucky = 2
 
-  it("makes every replica execute each command with the version in force at its position", () => {
+  it("makes every replica execute each command with the version in force at its position", async () => {
     const law = fc.property(events, fc.nat({ max: 60 }), fc.nat({ max: 60 }), (given, firstAt, secondAt) => {
       const group = new Tallies(mode, Tally)
       const stated: Array<number> = []
@@ -347,7 +347,7 @@ describe("an upgrade under any order of events", () => {
       expect(new Set(group.members.map(({ protocol }) => protocol?.status.stateDigest())).size).toBe(1)
       expect(group.halted).toEqual([])
     })
-    fc.assert(law, { numRuns: runs(150), endOnFailure: true })
+    await fc.assert(law, { numRuns: runs(150), endOnFailure: true })
   })
 
   function happen(
