@@ -36,7 +36,17 @@ it("loads only the parser and core for --version", () => {
   const urls = start(project, { NODE_OPTIONS: "--import ./hooks.js" }).match(/^file:.*\.[mc]?js$/gm) ?? []
   // The bundler numbers chunks that have the same name.
   expect(new Set(urls.map((url) => basename(url).replace(/\d*\.js$/, "")))).toEqual(
-    new Set(["cli", "compile-cache", "main", "Schema", "Fiber", "failure", "subcommand", "core"]),
+    new Set([
+      "cli",
+      "compile-cache",
+      "main",
+      "Schema",
+      "Fiber",
+      "failure",
+      "subcommand",
+      "core",
+      "rolldown-runtime",
+    ]),
   )
 })
 

@@ -49,7 +49,7 @@ const ORDERS: Readonly<Record<string, Standard>> = {
     at: z.date(),
     code: z
       .string()
-      .regex(/^[a-z]+$/i)
+      .regex(/^[a-z]*$/i)
       .min(2),
     lines: z.array(z.object({ count: z.number().int().positive() })).min(1),
     tags: z.set(z.string()),
