@@ -17,9 +17,9 @@ export class Till {
     return temporalTexts()
   }
 
-  *later(context) {
+  *later(result, context) {
     yield* context.sleep(0)
-    return "Temporal" in globalThis ? temporalTexts() : "done"
+    return result ?? temporalTexts()
   }
 }
 

@@ -7,6 +7,6 @@ const echoed = await till.echo(new Map([[1n, [new Date(5), "é".repeat(50_000)]]
 const [date, text] = echoed.get(1n)
 const isRefused = await till.refuse().catch((error) => error instanceof TooLittle)
 process.stdout.write(
-  JSON.stringify([date.getTime(), text.length, isRefused, await (await till.later()).result()]),
+  JSON.stringify([date.getTime(), text.length, isRefused, await (await till.later("done")).result()]),
 )
 await client.close()
