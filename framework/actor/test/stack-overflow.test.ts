@@ -21,6 +21,9 @@ function driveWith(onError: "keep" | "rollback") {
       try {
         this.#visit(how)
       } catch (cause) {
+        // A `using` declaration whose disposal fails adds one of these for each frame.
+        const suppress = (earlier: unknown) => new SuppressedError(new Error("not disposed"), earlier)
+        if (how === "disposing") throw Array.from({ length: 100 }).reduce(suppress, cause)
         throw how === "wrapped" ? new Error("the scan failed", { cause }) : cause
       }
     }
@@ -67,7 +70,7 @@ describe.each([
 ] as const)("in %s mode with onError %s, a stack overflow", (determinism, onError) => {
   const Drive = driveWith(onError)
 
-  it.each([["scan", ""], ["scan", "wrapped"], ["scan", "violating"], ["peek"]])(
+  it.each([["scan", ""], ["scan", "wrapped"], ["scan", "violating"], ["scan", "disposing"], ["peek"]])(
     "in %s %s leaves the state of the earlier calls",
     (member, ...args) => {
       const stage = new Stage(determinism, Drive)

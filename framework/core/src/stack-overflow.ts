@@ -2,18 +2,21 @@ const { isNativeError } = process.getBuiltinModule("node:util").types
 
 /** The engine reports an overflow inside its compiler of regular expressions as a SyntaxError. */
 const MESSAGE = /^(?:Invalid regular expression: .*: )?(?:Maximum call stack size exceeded|Stack overflow)$/s
-const CAUSES_MAX = 8
+/** A `using` declaration whose disposal fails throws a SuppressedError, which has the last two. */
+const LINKS = ["cause", "error", "suppressed"]
 
 /**
- * Whether the error is the engine's stack overflow, or has it as a cause. The engine gives that error no mark except
- * its message. An ActorError is never an overflow, whatever its code. This test runs no user code.
+ * Whether the error is the engine's stack overflow, has it as a cause, or has suppressed it. The engine gives that error
+ * no mark except its message. An ActorError is never an overflow, whatever its code. This test runs no user code.
  */
 export function isStackOverflow(error: unknown): boolean {
-  let at = error
-  for (let depth = 0; depth < CAUSES_MAX && isNativeError(at) && !Object.hasOwn(at, "_tag"); depth++) {
-    const message = ownValueOf(at, "message")
+  // Each frame may add an error, so the depth differs between replicas, and must have no limit.
+  const errors = new Set([error])
+  for (const one of errors) {
+    if (!isNativeError(one) || Object.hasOwn(one, "_tag")) continue
+    const message = ownValueOf(one, "message")
     if (typeof message === "string" && MESSAGE.test(message)) return true
-    at = ownValueOf(at, "cause")
+    for (const link of LINKS) errors.add(ownValueOf(one, link))
   }
   return false
 }
