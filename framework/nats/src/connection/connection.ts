@@ -17,7 +17,10 @@ import { isSupportedServerVersion, SERVER_VERSION_MIN } from "./supported-versio
  * The servers and credentials of a connection. Shared by `connect`, `host` and the administration functions.
  */
 export interface ConnectionOptions extends LoginOptions {
-  /** NATS server URLs, such as `"nats://127.0.0.1:4222"`, as an array or a comma-separated string. */
+  /**
+   * NATS server URLs, such as `"nats://127.0.0.1:4222"`, as an array or a comma-separated string. `tls://` requires
+   * TLS. A user and password in a URL are ignored.
+   */
   readonly servers: string | ReadonlyArray<string>
   /** The JetStream domain that stores the logs. Default: that of the connected server. */
   readonly jetStreamDomain?: string
@@ -151,7 +154,7 @@ export class LogUnavailable extends Error {
     effect = "Nothing was sent.",
     { isRefused = false } = {},
   ) {
-    const list = typeof servers === "string" ? servers : servers.join(", ")
+    const list = parseServerAddresses(servers).join(", ") // without passwords
     super(`Cannot use NATS at ${list || "an empty address list"} (${detail}). ${effect} ${remedy}`)
     this.servers = list
     this.detail = detail
@@ -203,12 +206,15 @@ export async function openConnection(
   const { servers, name, jetStreamDomain, prefersFirstServer = false } = options
   const addresses = [...parseServerAddresses(servers)]
   if (addresses.length === 0) throw refusedError(servers, "no server address was configured")
-  if (hasWsProtocol({ servers: addresses })) throw refusedError(servers, "WebSocket URLs are not supported")
+  if (hasWsProtocol({ servers: addresses }))
+    throw refusedError(servers, "WebSocket URLs are not supported", "Use the server's nats:// address.")
   if (jetStreamDomain !== undefined && !/^[^\s.*>]+$/.test(jetStreamDomain))
     throw new TypeError(
       `jetStreamDomain must be a name without spaces, dots or wildcards, not ${JSON.stringify(jetStreamDomain)}. Nothing was sent.`,
     )
-  const choice = { login: new Login(options), servers: addresses, name, prefersFirstServer }
+  const needsTls = options.tls === undefined && addresses.some((address) => /^tls:/i.test(address))
+  const login = new Login(needsTls ? { ...options, tls: {} } : options)
+  const choice = { login, servers: addresses, name, prefersFirstServer }
   let opened: { readonly nats: NatsConnection; readonly line: ReconnectingConnection }
   try {
     opened = await openReconnectingConnection(choice)
@@ -216,7 +222,7 @@ export async function openConnection(
     throw new LogUnavailable(
       servers,
       cause instanceof Error ? cause.message : String(cause),
-      remedyFor(cause, choice.login),
+      remedyFor(cause, login),
       undefined,
       { isRefused: isMisconfiguration(cause) },
     )

@@ -44,6 +44,12 @@ export function describeRefusal(cause: unknown, login: Login): string {
     : `cannot connect to the NATS servers: ${detail}`
 }
 
+const TLS_REMEDIES: ReadonlyArray<readonly [code: RegExp, remedy: string]> = [
+  [/ALTNAME_INVALID/, "Use a name or an address that the server's certificate lists."],
+  [/ALERT_UNKNOWN_CA/, "`tls.certFile` must be signed by a CA that the server trusts."],
+  [/KEY_(VALUES|TYPE)_MISMATCH/, "`tls.keyFile` must be the key of `tls.certFile`."],
+]
+
 /** Returns what to do about a failed first connection, or undefined if the cause suggests nothing. */
 export function remedyFor(cause: unknown, login: Login): string | undefined {
   if (isLoginRejection(cause)) return login.whyRejected
@@ -52,7 +58,11 @@ export function remedyFor(cause: unknown, login: Login): string | undefined {
     return "Check that a NATS server is running at that address. If the server uses handshake_first, set `tls.handshakeFirst`."
   if (isTlsFirst && /WRONG_VERSION|PACKET_LENGTH/.test(codeOf(cause)))
     return "The server does not use handshake_first, so do not set `tls.handshakeFirst`."
+  const [, remedy] = TLS_REMEDIES.find(([code]) => code.test(codeOf(cause))) ?? []
+  if (remedy !== undefined) return remedy
   const message = cause instanceof Error ? cause.message : ""
+  if (/not support 'tls'/.test(message))
+    return "Enable TLS on the server. To connect without it, use a nats:// address and do not set `tls`."
   if (/control line/i.test(message))
     return "The user's JWT is longer than the servers allow. Raise their max_control_line."
   // The TCP reset can arrive before the TLS alert about the certificate.

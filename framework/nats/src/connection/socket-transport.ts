@@ -6,7 +6,6 @@ import {
   checkOptions,
   ConnectionError,
   type ConnectionOptions,
-  INFO,
   type Server,
   type ServerInfo,
   type TlsOptions,
@@ -131,7 +130,8 @@ function readIfGiven(file: string | undefined): Buffer | undefined {
 
 function parseInfo(greeting: Buffer): ServerInfo {
   try {
-    return JSON.parse(INFO.exec(greeting.toString())?.[1] ?? "") as ServerInfo // the library checks it at the login
+    const [, object = ""] = /^INFO\s+(\{[^\r\n]*)\r\n/i.exec(greeting.toString()) ?? []
+    return JSON.parse(object) as ServerInfo // the library checks it at the login
   } catch {
     throw new ConnectionError("the address is not a NATS server")
   }

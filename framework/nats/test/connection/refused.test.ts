@@ -3,7 +3,9 @@ import { tmpdir } from "node:os"
 import { basename, join } from "node:path"
 import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { expect, it } from "vitest"
+import { Login } from "../../src/auth/login.ts"
 import { openConnection } from "../../src/connection/connection.ts"
+import { remedyFor } from "../../src/connection/rejection.ts"
 import { createGroup } from "../../src/group/group.ts"
 import { startServer } from "../../src/dev-server/server.ts"
 import { openLogTail } from "../../src/log/tail.ts"
@@ -45,6 +47,28 @@ it("a connection reports that the server's certificate has expired", { timeout: 
   )
   await server.stop()
   rmSync(folder, { recursive: true, force: true })
+})
+
+it("a tls:// address never connects in plain text", async () => {
+  await using server = await startServer()
+  const servers = server.url.replace("nats:", "tls:")
+  await expect(openConnection({ servers, name: "x" })).rejects.toThrow(/does not support 'tls'.*Enable TLS/)
+})
+
+it("an error does not repeat the password in an address", async () => {
+  await using server = await startServer()
+  await server.stop()
+  const servers = server.url.replace("//", "//u:sesame@")
+  const error = await openConnection({ servers, name: "x" }).catch((cause: unknown) => cause)
+  expect(error).toMatchObject({ servers: server.url, message: expect.not.stringContaining("sesame") })
+})
+
+it.each([
+  ["ERR_TLS_CERT_ALTNAME_INVALID", "a name or an address that the server's certificate lists"],
+  ["ERR_SSL_TLSV1_ALERT_UNKNOWN_CA", "a CA that the server trusts"],
+  ["ERR_OSSL_X509_KEY_VALUES_MISMATCH", "`tls.keyFile` must be the key of `tls.certFile`"],
+])("the remedy for %s names its cause", (code, remedy) => {
+  expect(remedyFor(Object.assign(new Error("certificate"), { code }), new Login({}))).toContain(remedy)
 })
 
 /** A throwaway key and certificate. The certificate's validity ends before it begins. */

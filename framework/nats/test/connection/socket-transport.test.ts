@@ -30,6 +30,7 @@ it("drops plain text between the INFO line and the TLS handshake", async () => {
 
 it.each([
   ["HTTP/1.1 400 Bad Request\r\n", "the address is not a NATS server"],
+  ["INFO null\r\n", "the address is not a NATS server"],
   ["INFO {", "the server closed the connection"],
   ["INFO {}\r\n", "server does not support 'tls'"],
 ])("a client that requires TLS refuses the greeting %j", async (greeting, message) => {
