@@ -42,6 +42,22 @@ class NotingPurse extends Purse {
   notes: Array<string> = []
 }
 
-const CODE: Readonly<Record<string, ActorClass>> = { next: DoublingPurse, forgotten: NotingPurse }
+/** A build that stores another balance on each replica. */
+@Replicated({ name, version: 1, mode })
+class ErraticPurse extends Purse {
+  @Command()
+  override deposit(cents: number): number {
+    this.cents += cents === 13 ? PID : cents
+    return cents
+  }
+}
+
+const PID = process.pid
+
+const CODE: Readonly<Record<string, ActorClass>> = {
+  next: DoublingPurse,
+  forgotten: NotingPurse,
+  erratic: ErraticPurse,
+}
 
 export const actors: ReadonlyArray<ActorClass> = [CODE[process.env["CODE"] ?? ""] ?? Purse]

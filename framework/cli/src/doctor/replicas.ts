@@ -1,6 +1,7 @@
 import type { Connection } from "@lockstep/nats"
 import {
   collectGroupStatus,
+  describeDispute,
   describeQuarantines,
   describeStuckCall,
   stuckCallsOf,
@@ -54,6 +55,7 @@ export function* checkReplicaHealth(
   { replicas, silent, rosters, logs, placement }: GroupStatusSnapshot,
 ): Generator<DoctorFinding | DoctorWarning> {
   yield* stuckCallsOf({ replicas }).map(describeStuckCall)
+  yield* rosters.flatMap((_, partition) => describeDispute({ replicas, rosters }, partition) ?? [])
   for (const notice of describeQuarantines({ replicas })) yield { ...notice, isWarning: true }
   // `checkBuilds` reports the extra voter of an upgrade
   const isRegular = (name: string): boolean => name !== SURGE_NAME || !isSurgeNameFree(manifest)

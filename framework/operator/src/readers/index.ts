@@ -61,7 +61,7 @@ export {
   partitionsToMoveOf,
   placementProblemsOf,
 } from "./status/placement.ts"
-export { partitionProblems } from "./status/health.ts"
+export { describeDispute, partitionProblems } from "./status/health.ts"
 export { describeStall, fullLimitsOf, summariseMessaging } from "./status/messaging.ts"
 export { type GroupOverview, type GroupsObserver, observeGroups } from "./status/observer.ts"
 export {

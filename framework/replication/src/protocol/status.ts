@@ -44,6 +44,8 @@ interface CommonReplicaStatus {
    * during normal operation.
    */
   readonly waits: string | undefined
+  /** The position of the latest checkpoint, if no quorum of a state machine's voters has the same state there. */
+  readonly disputed?: number | undefined
   /** Set while the replica is clearly slower than its peers, in the modes whose replicas compare themselves. */
   readonly slow?: { readonly part: "disk" | "process"; readonly latencyMs: number } | undefined
   /** The voters and standbys, as far as the replica knows. */

@@ -139,6 +139,7 @@ export function partitionReportOf(
     executed: status.executed,
     stable: status.stable,
     durable: status.durable,
+    disputed: status.disputed,
     epoch: status.roster.epoch,
     role: status.role,
     // In primary-backup mode, a rejoined replica serves normally and its probation flag is never cleared.

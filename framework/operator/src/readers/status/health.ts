@@ -87,7 +87,7 @@ function stuckProblemOf(survey: GroupStatusSnapshot, call: StuckCall): HealthPro
 
 /** Returns what the responding voters of a partition report about it. */
 export function voterReportsOf(
-  { replicas, rosters }: GroupStatusSnapshot,
+  { replicas, rosters }: Pick<GroupStatusSnapshot, "replicas" | "rosters">,
   partition: number,
 ): ReadonlyArray<PartitionReport & { readonly replica: string; readonly live: boolean }> {
   return replicas.flatMap(({ replica, live, partitions }) => {
@@ -126,12 +126,29 @@ export function* partitionProblems(survey: GroupStatusSnapshot, partition: numbe
       health: "down",
       text: `partition ${partition} needs ${mode.quorum} votes (matching results from replicas) to complete a call, but only ${voting.length} of its replicas can vote`,
     }
+  const dispute = describeDispute(survey, partition)
+  if (dispute !== undefined) yield { health: "diverged", text: `${dispute.found}: ${dispute.remedy}` }
   for (const [applied, level] of Map.groupBy(voters, (voter) => voter.applied))
     if (new Set(level.map(({ chain }) => chain)).size > 1)
       yield {
         health: "diverged",
         text: `replicas disagree about the contents of partition ${partition}'s log, at or before entry ${applied}`,
       }
+}
+
+/** No replica can rejoin in this case, because none is known to be right. */
+export function describeDispute(
+  survey: Pick<GroupStatusSnapshot, "replicas" | "rosters">,
+  partition: number,
+): { readonly found: string; readonly remedy: string } | undefined {
+  const seq = voterReportsOf(survey, partition).find(
+    ({ caughtUp, disputed }) => caughtUp && disputed !== undefined,
+  )?.disputed
+  if (seq === undefined) return undefined
+  return {
+    found: `no quorum of partition ${partition}'s voters has the same state at entry ${seq}, so its log cannot be truncated, and it answers no calls once a replica restarts`,
+    remedy: "correct the nondeterministic code, as docs/operating/inspect.md describes",
+  }
 }
 
 function* replicaProblems({

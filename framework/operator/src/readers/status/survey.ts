@@ -151,6 +151,7 @@ const ReplicaReportSchema = z.looseObject({
       role: z.string(),
       semantics: z.int().optional(),
       waits: z.string().optional(),
+      disputed: z.int().optional(),
       halted: z.looseObject({ reason: z.string(), detail: z.string() }).optional(),
       rateLimits: z
         .array(z.object({ caller: z.string(), perSecond: z.int(), burst: z.int(), throttled: z.int() }))

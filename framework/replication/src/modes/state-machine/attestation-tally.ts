@@ -69,6 +69,8 @@ export class CheckpointAttestationTally {
   readonly #attestations = new Map<number, Map<ReplicaId, Attestation>>()
   #stable: StableCheckpoint | undefined
   #durable: StableCheckpoint | undefined
+  /** The latest position that all voters have attested. It is not serialized. */
+  #completeSeq = 0
 
   constructor(quorum: CheckpointQuorum, voters: ReadonlyArray<ReplicaId>) {
     this.#quorum = quorum
@@ -86,6 +88,11 @@ export class CheckpointAttestationTally {
    */
   get durable(): StableCheckpoint | undefined {
     return this.#durable
+  }
+
+  /** The position of a checkpoint at which no f+1 of all voters agree, unless they agree at a later one. */
+  get disputed(): number | undefined {
+    return this.#completeSeq > (this.#stable?.seq ?? 0) ? this.#completeSeq : undefined
   }
 
   /** The voters that keep the stable checkpoint from becoming durable. Empty if it is, or predates the roster. */
@@ -126,6 +133,7 @@ export class CheckpointAttestationTally {
     // A replica may upgrade its attestation to durable, but not change the digests.
     if (earlier !== undefined && (!attestation.durable || !isSame(earlier, attestation))) return
     attested.set(replica, attestation)
+    if (attested.size === this.#voters.length) this.#completeSeq = Math.max(this.#completeSeq, seq)
     const alike = this.#alike(attestation)
     const checkpoint = { seq, chain: attestation.chain, state: attestation.state }
     if (alike.length >= this.#quorum.votes && seq > (this.#stable?.seq ?? 0)) this.#stable = checkpoint

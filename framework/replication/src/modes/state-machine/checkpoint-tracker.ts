@@ -216,6 +216,10 @@ export class CheckpointTracker {
     return this.#stability.awaited
   }
 
+  get disputed(): number | undefined {
+    return this.#stability.disputed
+  }
+
   /** Position of this replica's latest checkpoint that is known to be the stable one; 0 before the first. */
   get confirmed(): number {
     return this.#confirmedSeq

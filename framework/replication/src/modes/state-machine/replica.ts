@@ -161,6 +161,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       executed: execution.executed,
       stable: this.#checkpoints.stable,
       durable: this.#checkpoints.durable,
+      disputed: this.#checkpoints.disputed,
       awaitedHolders: () => this.#checkpoints.awaited,
       roster: this.#voter.roster,
       role: this.#voter.role,

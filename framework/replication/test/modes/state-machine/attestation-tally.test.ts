@@ -33,6 +33,18 @@ describe("an attestation tally", () => {
     expect(tally.awaited).toEqual([])
   })
 
+  it("reports a dispute once all voters differ, until a quorum agrees at a later position", () => {
+    const tally = new CheckpointAttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
+    for (const replica of [r0, r1, r2]) {
+      expect(tally.disputed).toBeUndefined()
+      tally.add(attestation(replica, replica))
+    }
+    expect(tally.disputed).toBe(10)
+    for (const replica of [r0, r1, r2])
+      tally.add(attestation(replica, replica === r0 ? "wrong" : "right", 20))
+    expect(tally.disputed).toBeUndefined()
+  })
+
   it("marks a checkpoint stable on f+1 matching attestations, ignoring non-voters", () => {
     const tally = new CheckpointAttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
     tally.add(attestation(r0, "right"))
