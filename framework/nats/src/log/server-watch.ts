@@ -136,8 +136,10 @@ export class ServerWatch {
         this.#compare(comparisons, comparedMs)
       }
       const isSuspect = [...this.#servers.values()].some(({ detector }) => detector.isSuspect)
+      // An answer marks the end of a sync. After a fixed pause, the followers would be equally near the end of theirs each time.
+      const pauseMs = 2 * COMPARISON_INTERVAL_MS * Math.random()
       if ((count > 2 && !isSuspect) || this.#connection.nats.isClosed()) this.#examined = undefined
-      else await sleep(COMPARISON_INTERVAL_MS + this.#restMsOf(this.#examined), undefined, { ref: false })
+      else await sleep(pauseMs + this.#restMsOf(this.#examined), undefined, { ref: false })
     }
   }
 
