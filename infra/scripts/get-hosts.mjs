@@ -11,7 +11,7 @@ const PACKAGES = {
   ip: "iproute2",
   ssh: "openssh-client",
 }
-const IN_THE_HOSTS = "systemd,systemd-sysv,dbus,libstdc++6,openssh-server"
+const IN_THE_HOSTS = "systemd,systemd-sysv,dbus,libatomic1,libstdc++6,openssh-server"
 const base = fileURLToPath(new URL("../../.cache/hosts/base", import.meta.url))
 
 if (process.getuid?.() !== 0) {
