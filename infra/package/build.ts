@@ -121,7 +121,12 @@ async function bundle(
   })
   const { output } = await build.write({
     codeSplitting: {
-      groups: [{ name: "node-version", test: /node-version/ }, ...workspaceChunks()],
+      groups: [
+        { name: "node-version", test: /node-version/ },
+        ...workspaceChunks(),
+        // The bundler would put the readers that only `dev` uses into its chunk, and make every other user import that.
+        { name: "activity", test: /operator.src.readers.activity.(span-receiver|trace-store)/ },
+      ],
     },
     comments: { legal: true, annotation: false, jsdoc: false },
     sourcemapExcludeSources: true,

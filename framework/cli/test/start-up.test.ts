@@ -5,7 +5,9 @@ import { startServer } from "lockstep/develop"
 import { ReplicaProcess } from "lockstep/replica"
 import { describe, expect, it } from "vitest"
 import { PACKAGE, PACKAGE_HOOKS } from "../../../test/package.ts"
+import { readFiles } from "../src/bundle/file-set.ts"
 import { Project } from "./program.ts"
+import { ACTORS, writeManifest } from "./supervisor.ts"
 
 const CACHE = `lockstep-compile-cache-${process.getuid?.()}`
 
@@ -49,6 +51,23 @@ it("loads only the parser and core for --version", () => {
     ]),
   )
 })
+
+it("a release needs the bundler, which it lacks, only to develop and to build", async () => {
+  using project = new Project({ "actors.js": ACTORS })
+  await writeManifest(project)
+  const { stdout } = await project.run("build")
+  const dist = project.path(`.lockstep/releases/${stdout.trim()}/node_modules/lockstep/dist`)
+  const files = readFiles(dist)
+  const needsBundler = (file: string): boolean => {
+    const loaded = new Set([file])
+    for (const one of loaded)
+      for (const [, id = ""] of String(files.get(one)).matchAll(/^import (?:.* from )?"(.+)";$/gm))
+        loaded.add(id.startsWith(".") ? join(one, "..", id) : id)
+    return loaded.has("rolldown")
+  }
+  const names = [...files.keys()].filter(needsBundler).map((file) => basename(file).replace(/\d*\.js$/, ""))
+  expect(new Set(names)).toEqual(new Set(["assembly", "dev", "framework"]))
+}, 60_000)
 
 describe("the compile cache", () => {
   it("is in a private folder", () => {
