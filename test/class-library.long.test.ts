@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, it } from "vitest"
 import { root } from "./source.ts"
 
 // Compiles the classes as users do: against the built declarations, with the settings in
-// docs/guides/compilers.md.
+// docs/reference/platforms.md.
 const folder = mkdtempSync(join(tmpdir(), "lockstep-typescript-5-"))
 const config = {
   compilerOptions: {

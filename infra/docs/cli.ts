@@ -7,6 +7,9 @@ import { code, paragraphs, table } from "./markdown.ts"
 
 const lockstep = Command.make("lockstep").pipe(Command.withSubcommands(SUBCOMMANDS))
 
+/** The flags that choose a project. The page describes them once, above the subcommands. */
+const PROJECT_FLAGS = new Set(["manifest", "caller", "servers", "key-file", "ca-file"])
+
 /** Returns a section for each subcommand that `lockstep --help` lists. */
 export async function renderSubcommands(): Promise<string> {
   return paragraphs(await sectionsUnder([]))
@@ -20,9 +23,12 @@ async function sectionsUnder(path: ReadonlyArray<string>): Promise<ReadonlyArray
 }
 
 function sectionOf(command: string, { description, usage, args = [], flags }: HelpDoc.HelpDoc): string {
+  const { own = [], project = [] } = Object.groupBy(flags, ({ name }) =>
+    PROJECT_FLAGS.has(name) ? "project" : "own",
+  )
   const rows = [
     ...args.map((argument) => row(`<${argument.name}>`, argument.description, argument.required)),
-    ...flags.map(({ name, aliases, type, description: help }) =>
+    ...own.map(({ name, aliases, type, description: help }) =>
       row([`--${name}`, ...aliases].join(", ") + (type === "boolean" ? "" : ` <${type}>`), help, false),
     ),
   ]
@@ -31,6 +37,9 @@ function sectionOf(command: string, { description, usage, args = [], flags }: He
     `\`\`\`sh\n${usage}\n\`\`\``,
     description,
     table(["Argument", "Default", "Description"], rows),
+    project.length === 0
+      ? ""
+      : `[Project](#choosing-the-project): ${project.map(({ name }) => code(`--${name}`)).join(", ")}.`,
   ])
 }
 

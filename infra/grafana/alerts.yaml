@@ -162,7 +162,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.lockstep_log_server }} has lost entries of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }}"
-          description: Replicas halt while this server is the log's leader. docs/operating/replica.md explains how to move the leadership and rebuild the copy.
+          description: Replicas halt while this server is the log's leader. docs/operating/troubleshooting.md explains how to rebuild the copy.
       - alert: LockstepLogAway
         expr: sum by (lockstep_group, lockstep_partition, lockstep_replica) (increase(lockstep_replica_events_total{lockstep_event=~"log-away|log-suspect"}[10m])) > 3
         labels: { severity: warning }

@@ -63,7 +63,7 @@ export async function measureVariants(scale: Scale): Promise<Table> {
       "Medians of rounds (spread). × is relative to the first row: the median of the per-round ratios. MB/s counts only arguments.",
       "Any fault: 2f + 1 replicas, decided at f + 1 equal votes. Crashes: f + 1 replicas, decided at one vote.",
       "All replicas share this machine's cores. With a core per replica, additional replicas cost less.",
-      "These groups are unsigned. See docs/operating/security.md for the cost of signatures.",
+      "These groups are unsigned. The subject `deployed` measures a signed one.",
     ],
     charts: chartsOf(variants),
   }

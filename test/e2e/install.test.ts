@@ -3,6 +3,7 @@ import { isBuiltin } from "node:module"
 import { dirname, join } from "node:path"
 import { parseSync } from "rolldown/utils"
 import { describe, expect, it } from "vitest"
+import { codeBlocksOf } from "../manual/markdown.ts"
 import { type ExportTarget, manifest, run, TSC, useInstallation } from "./installation.ts"
 
 // Optional peer dependencies are left out, so these tests also show that the package works without them.
@@ -14,14 +15,13 @@ const entryPoints = Object.keys(manifest.exports).flatMap((path) =>
 )
 
 describe("the installed package", () => {
-  it("compiles and runs the README's example with the README's tsconfig.json", () => {
-    const readme = readFileSync(join(installed, "README.md"), "utf8")
-    const block = (language: string): string =>
-      [...readme.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\`$`, "gms"))]
-        .map(([, code]) => code)
-        .join("\n")
+  it("compiles and runs the README's example with the manual's tsconfig.json", () => {
+    const block = (language: string, page = "README.md"): string =>
+      codeBlocksOf(readFileSync(join(installed, page), "utf8").split("\n"))
+        .flatMap(({ info, lines }) => (info === language ? lines : []))
+        .join("\n") + "\n"
     writeFileSync(join(folder, "counter.mts"), block("ts"))
-    writeFileSync(join(folder, "tsconfig.json"), block("json"))
+    writeFileSync(join(folder, "tsconfig.json"), block("json", "docs/guides/setup.md"))
     run(folder, process.execPath, TSC, "--skipLibCheck", "false")
     expect(run(folder, process.execPath, "counter.mjs")).toBe(block("text"))
   })

@@ -1,13 +1,10 @@
 // Two ordinary projects on the packed package: one from NestJS 11's template, and one from `lockstep init`.
-import { execFile, spawn } from "node:child_process"
-import { once } from "node:events"
 import { cpSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
-import { type AddressInfo, createServer } from "node:net"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { promisify } from "node:util"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
-import { pack, userEnvironment } from "./installation.ts"
+import { pack } from "./installation.ts"
+import { freePorts, shell, start } from "./terminal.ts"
 
 const folder = mkdtempSync(join(tmpdir(), "lockstep-projects-"))
 const nest = join(folder, "nest")
@@ -32,7 +29,7 @@ describe("a new project", () => {
     await shell(project, "npm run typecheck")
 
     // The project's fixed ports may be taken on this machine.
-    const [servers, gateway] = await freePorts()
+    const [servers, gateway] = await freePorts(2)
     const onFreePorts = (text: string): string =>
       text.replaceAll(/\b(4222|8080)\b/g, (port) => String(port === "4222" ? servers : gateway))
     for (const file of ["package.json", "src/call.ts"].map((path) => join(project, path)))
@@ -74,35 +71,3 @@ describe("a NestJS 11 project", () => {
     expect(await shell(nest, command)).toBe("")
   })
 })
-
-/** Runs a command line and returns its stdout. Rejects with all of its output if it fails. */
-async function shell(cwd: string, command: string): Promise<string> {
-  const options = { cwd, env: userEnvironment(), timeout: 240_000 }
-  const { stdout } = await promisify(execFile)("sh", ["-c", command], options).catch((cause) => {
-    throw new Error(`${cause.message}\n${cause.stdout}`)
-  })
-  return stdout
-}
-
-/** Starts a command line in its own process group. Disposal interrupts the group, as Ctrl-C does. */
-function start(cwd: string, command: string): AsyncDisposable & { readonly output: () => string } {
-  const child = spawn("sh", ["-c", command], { cwd, env: userEnvironment(), detached: true })
-  const closed = once(child, "close")
-  let output = ""
-  for (const stream of [child.stdout, child.stderr]) stream.on("data", (text) => (output += text))
-  return {
-    output: () => output,
-    async [Symbol.asyncDispose]() {
-      if (child.pid !== undefined && child.exitCode === null) process.kill(-child.pid, "SIGINT")
-      await closed
-    },
-  }
-}
-
-async function freePorts(): Promise<ReadonlyArray<number>> {
-  const servers = [0, 1].map(() => createServer().listen(0, "127.0.0.1"))
-  await Promise.all(servers.map((server) => once(server, "listening")))
-  const ports = servers.map((server) => (server.address() as AddressInfo).port) // TCP servers
-  await Promise.all(servers.map((server) => once(server.close(), "close")))
-  return ports
-}

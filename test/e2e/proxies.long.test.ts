@@ -14,7 +14,7 @@ import { BROWSER } from "../../framework/cli/test/browser.ts"
 import { Account } from "../../services/gateway/test/actors.ts"
 import { root } from "../source.ts"
 
-const MANUAL = readFileSync(join(root, "docs/operating/gateway.md"), "utf8")
+const MANUAL = readFileSync(join(root, "docs/reference/http.md"), "utf8")
 const PROXIES = ["nginx", "haproxy"]
 const POLL = { timeout: 30_000, interval: 100 }
 const token = createToken()

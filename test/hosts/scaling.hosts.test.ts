@@ -22,13 +22,13 @@ const failures: Array<string> = []
 const desk = (script: string) => lab.run(folder, script)
 const onAllHosts = (script: string) => script.replace("c.example", `$& ${ADDED}`)
 const INSTALL = blocksOf("deploy", "Install").join("\n")
-const DRAIN = blocksOf("deploy", "Drain hosts or workers")
+const DRAIN = blocksOf("scaling", "Drain hosts or workers")
 
 beforeAll(async () => {
   await lab.start()
   bank = await Bank.install(folder)
   bank.writeManifest("deploy")
-  const pool = parse(blocksOf("deploy", "Add hosts or workers", "yaml").join())
+  const pool = parse(blocksOf("scaling", "Add hosts or workers", "yaml").join())
   const base = parse(bank.read("lockstep.yaml"))
   manifest = stringify({ ...base, ...pool, log: { ...base.log, maxBytes: "64MiB" } })
 })

@@ -293,7 +293,7 @@ class Group implements AsyncDisposable {
 }
 
 function readGuideTable(): ReadonlyArray<ReadonlyArray<string>> {
-  const [, section = ""] = readFileSync(join(root, "docs/guides/new-version.md"), "utf8").split(
+  const [, section = ""] = readFileSync(join(root, "docs/reference/rules/builds.md"), "utf8").split(
     "## Changes and stored work",
   )
   const [table = ""] = /(^\|.*\n)+/m.exec(section) ?? []

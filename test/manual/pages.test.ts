@@ -45,12 +45,31 @@ describe.each([...pages].filter(([, page]) => isManualPage(page)))("%s", (path, 
       "ts",
       "ts compile-only",
       ...(path.startsWith("docs/reference/") ? ["ts signature"] : []),
+      ...(path === "docs/guides/tutorial.md" ? ["ts file"] : []),
     ])
     const missed = codeBlocksOf(page.lines).filter(
       ({ info }) => /^([mc]?tsx?|typescript)\b/i.test(info) && !known.has(info),
     )
     expect(missed.map(({ line, info }) => `${path}:${line - 1} ${info}`)).toEqual([])
   })
+})
+
+it("the index lists every page, so the site's sidebar does too", () => {
+  const index = new Source("docs/README.md")
+  const listed = new Set(relativeLinksOf(index).map((link) => resolve(index, link)))
+  const isListable = (path: string): boolean => /^docs\/.+\//.test(path) && !/decisions\/\d/.test(path)
+  expect([...pages.keys()].filter((path) => isListable(path) && !listed.has(path))).toEqual([])
+})
+
+it("messages name only headings that their page has", () => {
+  const cited =
+    /(?<page>docs\/[\w/-]+\.md), "(?<heading>[^"]+)"|"(?<before>[^"]+)" in (?<after>docs\/[\w/-]+\.md)/g
+  const found = all
+    .filter(({ path }) => /^(framework|services)\/[^/]+\/src\//.test(path))
+    .flatMap(({ text }) => Array.from(text.matchAll(cited), ({ groups = {} }) => groups))
+    .map(({ page, heading, before, after }) => ({ page: page ?? after ?? "", heading: heading ?? before }))
+  expect(found.length).toBeGreaterThan(3)
+  expect(found.filter(({ page, heading }) => !pages.get(page)?.text.includes(`# ${heading}\n`))).toEqual([])
 })
 
 it("only the page of stored formats names commits, and it calls each by its version", () => {

@@ -35,7 +35,7 @@ export interface GatewayOptions {
 
 /**
  * The subject of a request, with its names decoded. The gateway serves exactly this target. Its class, method or
- * run need not exist. Each has a `kind`; docs/guides/browsers.md lists the fields.
+ * run need not exist. Each has a `kind`; docs/reference/http.md lists the fields.
  */
 export type GatewayTarget = CallTarget | KeysTarget | EventsTarget | RunTarget | DocumentTarget
 

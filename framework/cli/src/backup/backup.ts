@@ -71,7 +71,7 @@ async function* recordsOf(
       }
       if (erased > 0)
         printStderr(
-          `Warning: the backup lacks ${formatCountOf(erased, "erased actor")} of group ${access.group}. Keep the earlier backups, and run lockstep rescue (docs/operating/erased-actors.md).`,
+          `Warning: the backup lacks ${formatCountOf(erased, "erased actor")} of group ${access.group}. Keep the earlier backups, and run lockstep rescue (docs/reference/erased-actors.md).`,
         )
     } catch (cause) {
       throw cause instanceof SnapshotFailed ? copyFailure(access.group, cause.message) : cause

@@ -158,7 +158,7 @@ export class LiveProject implements AsyncDisposable {
 /** Explains the refusal of an operator's call. These commands send nothing malformed, only what is too new. */
 export function problemOfRefusal({ detail }: InvalidArgument): string {
   if (detail === MALFORMED_CALL)
-    return "the group cannot yet take a rescued actor or a table's entries. First upgrade all its replicas to this version of Lockstep (docs/operating/erased-actors.md)"
+    return "the group cannot yet take a rescued actor or a table's entries. First upgrade all its replicas to this version of Lockstep (docs/reference/erased-actors.md)"
   return detail === MALFORMED_STATE
     ? "the group cannot yet store such data as tables, value classes, Buffers, holes, or shared or frozen objects. First upgrade all its replicas to this version of Lockstep"
     : detail

@@ -4,7 +4,7 @@ import type { Manifest } from "../manifest/manifest.ts"
 
 /** The remedy for a group whose log has disappeared. */
 export const LOST_LOG_ADVICE =
-  "if lockstep restore is running, wait for it, and if it was interrupted, run it again. Otherwise check that the servers have their data disks. If the log is lost, run lockstep restore FILE, or lockstep restore --from-replicas (docs/operating/backup.md)"
+  "if lockstep restore is running, wait for it, and if it was interrupted, run it again. Otherwise check that the servers have their data disks. If the log is lost, run lockstep restore FILE, or lockstep restore --from-replicas (docs/operating/recovery.md)"
 
 /** The remedy for a missing group, when this machine cannot tell whether the group is new or has lost its log. */
 export const MISSING_GROUP_ADVICE = `for a new group, run lockstep apply. If the group has existed: ${LOST_LOG_ADVICE}`

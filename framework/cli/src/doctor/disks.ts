@@ -71,7 +71,7 @@ export function* checkLogSpace({ logs }: GroupStatusSnapshot): Generator<DoctorF
       yield {
         found: `the log of partition ${partition} uses ${formatBytes(bytes)} of ${formatBytes(bytesMax)}; calls will be rejected when it is full`,
         remedy:
-          'raise log.maxBytes, run `lockstep apply`, and find out why the log is not being truncated (docs/operating/replica.md, "A log that fills up")',
+          'raise log.maxBytes, run `lockstep apply`, and find out why the log is not being truncated (docs/operating/troubleshooting.md, "A log that fills up")',
       }
 }
 

@@ -39,7 +39,7 @@ export function* checkLogCopies(
       yield {
         found: `server ${server} is missing entries in its copy of the log of partition ${partition}`,
         remedy:
-          'make the server download the log again from the other servers (docs/operating/replica.md, "A copy of the log that lacks entries")',
+          'make the server download the log again from the other servers (docs/operating/troubleshooting.md, "A copy of the log that lacks entries")',
       }
   }
 }

@@ -102,7 +102,7 @@ function troubleOf(
     return {
       found: `has halted: ${partition.halted.detail}`,
       remedy:
-        "repair the group's replication log, or restore that log from a backup (docs/operating/backup.md); restarting the replica is not enough",
+        "repair the group's replication log, or restore that log from a backup (docs/operating/recovery.md); restarting the replica is not enough",
     }
   const found = partition.onProbation ? "is on probation" : lagOf(report, partition, logs)
   const remedy =

@@ -25,7 +25,7 @@ export async function checkStoredValues(
     found.push({
       found: `group ${survey.group} runs an earlier version of Lockstep, whose next checkpoint may erase an actor`,
       remedy:
-        "before a restart or a backup, run lockstep rescue, which names and saves such actors (docs/operating/erased-actors.md)",
+        "before a restart or a backup, run lockstep rescue, which names and saves such actors (docs/reference/erased-actors.md)",
     })
   else if (
     survey.replicas.some((replica) =>
@@ -35,10 +35,10 @@ export async function checkStoredValues(
     found.push({
       found: `group ${survey.group} still follows the execution rules of an earlier version, which may erase an actor`,
       remedy:
-        "run this version of Lockstep on every voter, or replace those that cannot run (docs/operating/erased-actors.md)",
+        "run this version of Lockstep on every voter, or replace those that cannot run (docs/reference/erased-actors.md)",
     })
   const remedy =
-    "stop any truncation service of an earlier version, and run lockstep rescue (docs/operating/erased-actors.md). After the import, the next checkpoint or backup ends this warning"
+    "stop any truncation service of an earlier version, and run lockstep rescue (docs/reference/erased-actors.md). After the import, the next checkpoint or backup ends this warning"
   let isComplete = false
   const untilMs = performance.now() + SEARCH_MS_MAX
   const search = async (): Promise<void> => {

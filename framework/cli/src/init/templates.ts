@@ -25,7 +25,7 @@ export class Counter {
   @Command({ args: [z.number().int()] })
   add(amount: number, context: ActorContext): number {
     if (this.count + amount < 0) throw new ActorError("BelowZero", { count: this.count })
-    this.changedAtMs = context.now // the same on all replicas, unlike Date.now()
+    this.changedAtMs = context.now // the same on all replicas
     return (this.count += amount)
   }
 

@@ -67,7 +67,7 @@ function ownCaFileOf(manifest: Manifest): string {
   if (trusted.every(({ subject }) => subject.startsWith("CN=Lockstep "))) return file
   throw refusal(
     `${file} holds a CA that lockstep keys did not make`,
-    "take the three steps with your own CA (docs/operating/security.md)",
+    "take the three steps with your own CA (docs/reference/rules/deployment.md#your-own-certificate-authority)",
   )
 }
 

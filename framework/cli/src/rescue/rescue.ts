@@ -86,7 +86,7 @@ export async function rescueActors(options: RescueOptions): Promise<void> {
 }
 
 const NEXT =
-  "pass --from a folder with the replicas' *.erased-1 files, and --old the code of that time. If that is not enough, also pass --from a backup from before the erasure (docs/operating/erased-actors.md)"
+  "pass --from a folder with the replicas' *.erased-1 files, and --old the code of that time. If that is not enough, also pass --from a backup from before the erasure (docs/reference/erased-actors.md)"
 
 /** Returns the actors that are erased, or will be. An actor that has been overwritten since is left out. */
 export async function findErasures(

@@ -184,7 +184,7 @@ async function checkNoneErased(
         printable(
           `the archive lacks actors that an earlier version of Lockstep has erased, such as ${erasedNameOf(actor)}. --replace deletes the logs that may have their only copy.`,
         ),
-        "save them with lockstep rescue, and then add --accept-erasure. Or use a backup from before the erasure (docs/operating/erased-actors.md)",
+        "save them with lockstep rescue, and then add --accept-erasure. Or use a backup from before the erasure (docs/reference/erased-actors.md)",
       )
 }
 

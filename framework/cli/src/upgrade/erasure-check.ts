@@ -45,6 +45,6 @@ export async function checkErasures(group: GroupUpgrade, running: CandidateBuild
       printable(
         `${label}the next checkpoint of the old version erases ${formatCountOf(doomed.length, "actor")}, and an upgrade takes one: ${doomed.slice(0, NAMED_MAX).join(", ")}`,
       ),
-      "restart nothing, and make no backup yet. Pass --accept-erasure without --skip-recording, and import the file in which the upgrade saves these actors (docs/operating/erased-actors.md)",
+      "restart nothing, and make no backup yet. Pass --accept-erasure without --skip-recording, and import the file in which the upgrade saves these actors (docs/reference/erased-actors.md)",
     )
 }

@@ -147,7 +147,7 @@ export function checkRollable(group: GroupUpgrade): void {
   if (mode.storage === "shards")
     throw refusal(
       `${label}a group with erasure-coded checkpoints does not support rolling upgrades`,
-      "upgrade the group with the upgradeSchema() function instead (docs/guides/new-version.md). If only Lockstep changes, restart the replicas one at a time (docs/operating/upgrading-lockstep.md)",
+      "upgrade the group with the upgradeSchema() function instead (docs/reference/rules/builds.md#choosing-the-cutover-yourself). If only Lockstep changes, restart the replicas one at a time (docs/operating/upgrading-lockstep.md)",
     )
 }
 

@@ -160,7 +160,7 @@ export interface GroupPurpose {
  * Effect: Nothing was sent.
  *
  * Remedy: Check the name. If the group has existed, its logs are missing: do not create it again, and read
- * docs/operating/backup.md. Create a new group with `lockstep apply` or `createGroup()`.
+ * docs/operating/recovery.md. Create a new group with `lockstep apply` or `createGroup()`.
  */
 export class UnknownGroup extends Error {
   readonly _tag = "UnknownGroup"
@@ -171,7 +171,7 @@ export class UnknownGroup extends Error {
   constructor(group: GroupName, known: ReadonlyArray<string>) {
     const there = known.length === 0 ? "no groups exist yet" : `existing groups: ${known.join(", ")}`
     super(
-      `Group ${JSON.stringify(group)} does not exist on these NATS servers (${there}). Check the name. If the group has existed, its logs are missing: do not create it again, and read docs/operating/backup.md. Only a new group needs createGroup(), or replicas with the \`create\` option (LOCKSTEP_CREATE_REPLICAS).`,
+      `Group ${JSON.stringify(group)} does not exist on these NATS servers (${there}). Check the name. If the group has existed, its logs are missing: do not create it again, and read docs/operating/recovery.md. Only a new group needs createGroup(), or replicas with the \`create\` option (LOCKSTEP_CREATE_REPLICAS).`,
     )
     this.group = group
   }
@@ -619,7 +619,7 @@ async function awaitLog(
     "a missing log stream for partition",
     String(partition),
     "a log stream for every partition",
-    "if createGroup() was interrupted, call createGroup() again. If the stream was lost, do not create it again, and read docs/operating/backup.md",
+    "if createGroup() was interrupted, call createGroup() again. If the stream was lost, do not create it again, and read docs/operating/recovery.md",
   )
 }
 

@@ -81,7 +81,7 @@ export async function watchForErasures(
     new Failure(
       "unfinished",
       `a checkpoint of the old version of Lockstep ${what} of group ${group}. ${folder} has the commands before it, for lockstep rescue. The operation may have taken effect.`,
-      `run lockstep rescue --from ${folder} > ${basename(folder)}.jsonl now, and import that file after the upgrade (docs/operating/erased-actors.md). Then repeat the operation, unless it has finished`,
+      `run lockstep rescue --from ${folder} > ${basename(folder)}.jsonl now, and import that file after the upgrade (docs/reference/erased-actors.md). Then repeat the operation, unless it has finished`,
     )
   // A log without a durable checkpoint is whole, and its replicas may have no disks.
   const truncatable = partitionsIn(before).filter(
@@ -108,7 +108,7 @@ export async function watchForErasures(
 
 export function keepRecording(folder: string): void {
   process.emitWarning(
-    `A checkpoint of the old version of Lockstep may still come, and erase an actor. Once the group serves calls, run lockstep rescue --from ${folder} > ${basename(folder)}.jsonl, and delete that folder if it succeeds (docs/operating/erased-actors.md).`,
+    `A checkpoint of the old version of Lockstep may still come, and erase an actor. Once the group serves calls, run lockstep rescue --from ${folder} > ${basename(folder)}.jsonl, and delete that folder if it succeeds (docs/reference/erased-actors.md).`,
     "LockstepWarning",
   )
 }

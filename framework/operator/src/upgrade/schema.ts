@@ -137,7 +137,7 @@ export class SchemaConflict extends Error {
  * `$JS.API.STREAM.NAMES`, and `$JS.API.STREAM.INFO.*` and `$JS.API.STREAM.MSG.GET.*` of the group's streams;
  * subscribe to `peer.<group>.>` and `_INBOX.>`. To remove a class, also publish on `status.<group>`, and subscribe
  * to `status.<group>.*`. While replicas of 0.2.0 run, it records the group, and fails if they erase an actor
- * (docs/operating/erased-actors.md).
+ * (docs/reference/erased-actors.md).
  *
  * Other modes are upgraded by restarting the replicas. For their classes, this changes nothing and rejects
  * with a TypeError that explains the steps.

@@ -88,7 +88,7 @@ export class LogCursor {
     const executed = Math.max(this.#seq, this.#before?.seq ?? 0)
     const isAwaited = this.#tail.isAwaited || (this.#tailBefore.isAwaited && this.#seq < executed)
     if (!isAwaited || this.#lastSeq >= executed) return undefined
-    return `the log ends at entry ${this.#lastSeq}, but this replica has executed entry ${executed}. The replica halts unless the entries return (docs/operating/membership.md, "A log that is behind its replicas")`
+    return `the log ends at entry ${this.#lastSeq}, but this replica has executed entry ${executed}. The replica halts unless the entries return (docs/operating/recovery.md, "A log that is behind its replicas")`
   }
 
   /** The cursor's state, for a checkpoint header. */

@@ -97,7 +97,7 @@ export class ErasureSaver {
       this.#nextAttemptMs = performance.now() + RETRY_MS
       if (!this.#isClosed)
         this.#onError(
-          `an actor is erased, and truncation waits for a copy of the log (docs/operating/erased-actors.md): ${String(cause)}`,
+          `an actor is erased, and truncation waits for a copy of the log (docs/reference/erased-actors.md): ${String(cause)}`,
         )
     }
   }

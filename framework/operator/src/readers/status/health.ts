@@ -147,7 +147,8 @@ export function describeDispute(
   if (seq === undefined) return undefined
   return {
     found: `no quorum of partition ${partition}'s voters has the same state at entry ${seq}, so its log cannot be truncated, and it answers no calls once a replica restarts`,
-    remedy: "correct the nondeterministic code, as docs/operating/inspect.md describes",
+    remedy:
+      "correct the nondeterministic code, as docs/operating/troubleshooting.md#no-quorum-has-the-same-state describes",
   }
 }
 

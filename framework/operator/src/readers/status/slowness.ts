@@ -47,4 +47,4 @@ export function slownessNoticesOf(
   })
 }
 
-const PAGE = "(docs/operating/slow-machines.md)"
+const PAGE = "(docs/operating/troubleshooting.md#a-slow-machine)"

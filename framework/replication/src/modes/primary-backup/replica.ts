@@ -184,7 +184,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     const remedy =
       this.#state.rules.replication === "asynchronous"
         ? "run lockstep apply --accept-loss, which elects the most advanced replica"
-        : "rebuild the group from the replicas, or restore a backup if none has the data (docs/operating/membership.md#the-last-in-sync-replica)"
+        : "rebuild the group from the replicas, or restore a backup if none has the data (docs/operating/recovery.md#the-last-in-sync-replica)"
     return `${subject} ${LOST_WRITES}, ${remedy}`
   }
 
