@@ -16,6 +16,9 @@ export interface Entry {
   readonly only: ReadonlyArray<string> | undefined
 }
 
+/** The most inherited members that a section names. Beyond that, it only links to their type. */
+const NAMES_LISTED_MAX = 5
+
 /** Renders the entries of one page, with links to the entries of all pages. */
 export class ApiRenderer {
   readonly #page: string
@@ -58,7 +61,8 @@ export class ApiRenderer {
       const names = membersOf(base.declaration).flatMap((member) =>
         isShown(base, member) ? [code(member.name)] : [],
       )
-      return [`Also has ${names.join(", ")} from ${this.#link(base)}.`]
+      const listed = names.length > NAMES_LISTED_MAX ? "the members of" : `${names.join(", ")} from`
+      return [`Also has ${listed} ${this.#link(base)}.`]
     })
     const properties = members.filter(({ type }) => type !== undefined)
     const methods = members.filter(({ type }) => type === undefined)

@@ -7,8 +7,8 @@ import { code, paragraphs, table } from "./markdown.ts"
 
 const lockstep = Command.make("lockstep").pipe(Command.withSubcommands(SUBCOMMANDS))
 
-/** The flags that choose a project. The page describes them once, above the subcommands. */
-const PROJECT_FLAGS = new Set(["manifest", "caller", "servers", "key-file", "ca-file"])
+/** The flags that the page describes once, above the subcommands. */
+const COMMON_FLAGS = new Set(["manifest", "caller", "servers", "key-file", "ca-file", "dry-run"])
 
 /** Returns a section for each subcommand that `lockstep --help` lists. */
 export async function renderSubcommands(): Promise<string> {
@@ -23,8 +23,8 @@ async function sectionsUnder(path: ReadonlyArray<string>): Promise<ReadonlyArray
 }
 
 function sectionOf(command: string, { description, usage, args = [], flags }: HelpDoc.HelpDoc): string {
-  const { own = [], project = [] } = Object.groupBy(flags, ({ name }) =>
-    PROJECT_FLAGS.has(name) ? "project" : "own",
+  const { own = [], common = [] } = Object.groupBy(flags, ({ name }) =>
+    COMMON_FLAGS.has(name) ? "common" : "own",
   )
   const rows = [
     ...args.map((argument) => row(`<${argument.name}>`, argument.description, argument.required)),
@@ -37,9 +37,9 @@ function sectionOf(command: string, { description, usage, args = [], flags }: He
     `\`\`\`sh\n${usage}\n\`\`\``,
     description,
     table(["Argument", "Default", "Description"], rows),
-    project.length === 0
+    common.length === 0
       ? ""
-      : `[Project](#choosing-the-project): ${project.map(({ name }) => code(`--${name}`)).join(", ")}.`,
+      : `[Common flags](#common-flags): ${common.map(({ name }) => code(`--${name}`)).join(", ")}.`,
   ])
 }
 

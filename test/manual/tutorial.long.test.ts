@@ -62,7 +62,9 @@ it("can be rehearsed on one machine, with keys and TLS", async () => {
 
   const call = "npx lockstep call --manifest lockstep.yaml --caller shop Account ada"
   expect(await shell(rehearsal, `${call} deposit 100`)).toBe("100\n")
-  await expect(shell(rehearsal, `${call} receive nobody 100`)).rejects.toThrow("is not in the method's `allow` list")
+  await expect(shell(rehearsal, `${call} receive nobody 100`)).rejects.toThrow(
+    "is not in the method's `allow` list",
+  )
   expect(await shell(rehearsal, "npx lockstep status")).toContain("bank: healthy")
 })
 
