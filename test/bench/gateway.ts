@@ -55,7 +55,7 @@ export async function measureGateway(scale: Scale): Promise<Table> {
     ],
     rows: servers.map((server) => rowOf(server, gateway)),
     notes: [
-      "gateway × is the gateway's rate divided by the row's. The targets are 0.7 for the bare handler, and 5 for Restate.",
+      "gateway × is the gateway's rate divided by the row's.",
       ...(restate instanceof PeerMissing ? [`Restate is skipped: ${restate.message}`] : []),
     ],
   }

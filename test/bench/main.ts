@@ -101,7 +101,7 @@ Compare ratios between machines, not absolute figures.
 
   Subjects (default: all): ${Object.keys(SUBJECTS).join(", ")}
 
-A full run takes about an hour on two cores. See docs/reference/benchmarks.md.
+A full run takes about two hours on two cores. See docs/reference/benchmarks.md.
 `
 
 async function run(): Promise<void> {

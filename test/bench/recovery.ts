@@ -15,13 +15,14 @@ const LOST = "r2"
 const COLUMNS: Table["columns"] = [
   { title: "since start", figure: "totalMs", format: milliseconds },
   { title: "of which recovery", figure: "recoveryMs", format: milliseconds },
-  { title: "entries/s", figure: "entriesPerSecond", format: count },
-  { title: "commands/s", figure: "commandsPerSecond", format: count },
   { title: "rows/s", figure: "rowsPerSecond", format: count },
   { title: "bytes/s", figure: "bytesPerSecond", format: bytes },
 ]
 
-/** Measures the time for a replica to catch up: from the log, from its own checkpoint, and from a peer's. */
+/**
+ * Measures the time for a replica to catch up from its own checkpoint, and from a peer's. A replica that is far behind
+ * prefers a checkpoint to the log, so `log-length.ts` measures replays.
+ */
 export async function measureRecovery(scale: Scale): Promise<Table> {
   const commands = scale === "quick" ? 50_000 : 1_000_000
   const actors = scale === "quick" ? 5000 : 100_000
@@ -36,7 +37,6 @@ export async function measureRecovery(scale: Scale): Promise<Table> {
   const visit = async (i: number): Promise<unknown> => busy[i % BUSY_KEYS]?.visit()
   await callAll({ calls: commands, open: OPEN }, visit)
   await group.settled()
-  const replayed = await repeat(rounds, () => group.restart(LOST, { store: "emptied" }))
   await callAll({ calls: actors, open: OPEN }, (i) => client.actor(Voted, `idle-${i}`).write(biography(i)))
   await group.checkpointed(() => visit(0))
   const restored = await repeat(rounds, () => group.restart(LOST, { store: "kept" }))
@@ -56,11 +56,6 @@ export async function measureRecovery(scale: Scale): Promise<Table> {
     columns: COLUMNS,
     rows: [
       row("first entry", "an empty log", empty, () => ({})),
-      row("first entry", "replays the log from its first entry", replayed, (start) => ({
-        recoveryMs: start.caughtUpMs - start.attachedMs,
-        entries: start.entries,
-        commands: start.commands,
-      })),
       row("own checkpoint", "restores its own checkpoint", restored, (start) => ({
         recoveryMs: start.caughtUpMs - median(empty.map(({ caughtUpMs }) => caughtUpMs)),
         rows,
@@ -82,8 +77,6 @@ export async function measureRecovery(scale: Scale): Promise<Table> {
 /** The duration of a recovery, and the work done in it. */
 interface Recovery {
   readonly recoveryMs?: number
-  readonly entries?: number
-  readonly commands?: number
   readonly rows?: number
   readonly bytes?: number
 }
@@ -104,7 +97,7 @@ function row(
     const values = recoveries.flatMap((recovery) => value(recovery) ?? [])
     return values.length === 0 ? undefined : median(values)
   }
-  const perSecond = (what: "entries" | "commands" | "rows" | "bytes"): number | undefined =>
+  const perSecond = (what: "rows" | "bytes"): number | undefined =>
     middle(({ [what]: done, recoveryMs = 0 }) =>
       done === undefined || recoveryMs <= 0 ? undefined : (done * 1000) / recoveryMs,
     )
@@ -113,8 +106,6 @@ function row(
     figures: {
       totalMs: median(starts.map(({ caughtUpMs }) => caughtUpMs)),
       recoveryMs: middle(({ recoveryMs }) => recoveryMs),
-      entriesPerSecond: perSecond("entries"),
-      commandsPerSecond: perSecond("commands"),
       rowsPerSecond: perSecond("rows"),
       bytesPerSecond: perSecond("bytes"),
     },
