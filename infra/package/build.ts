@@ -1,7 +1,7 @@
 // Builds dist/, the published package: one bundle with shared chunks for all entry points and programs, a
 // CommonJS copy of the entry points, the workspaces' type declarations, and the licences of the bundled libraries.
 import { spawnSync } from "node:child_process"
-import { existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
+import { chmodSync, existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { basename, dirname, join, relative, sep } from "node:path"
 import type { OutputChunk, OutputOptions, Plugin } from "rolldown"
 import { inlineConsoleFiles } from "../../framework/cli/src/bundle/console-files.ts"
@@ -56,12 +56,15 @@ function compile(): void {
   if (status !== 0) process.exit(1)
 }
 
-function writeModules(): Promise<ReadonlyArray<OutputChunk>> {
+async function writeModules(): Promise<ReadonlyArray<OutputChunk>> {
   const programs = { main: "services/replica/src/launcher.ts", cli: "framework/cli/src/launcher.ts" }
-  return bundle(
+  const chunks = await bundle(
     { ...inputOf(entryPoints()), ...programs },
     { dir: dist, format: "esm", chunkFileNames: "chunks/[name].js", sourcemap: true },
   )
+  // In a clone, npx makes a program executable only when it first links it, and not after a rebuild.
+  for (const name of Object.keys(programs)) chmodSync(join(dist, `${name}.js`), 0o755)
+  return chunks
 }
 
 /**

@@ -1,13 +1,13 @@
-// Follows the tutorial on the packed package, and then rehearses the deployment of its ledger on this machine.
+// Follows the tutorial from this clone, and then rehearses the deployment of its ledger on this machine.
 import { globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 import { findServerBinary } from "@lockstep/nats"
 import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest"
-import { useInstallation } from "../e2e/installation.ts"
 import { freePorts, shell, start } from "../e2e/terminal.ts"
 import { blocksOf } from "../hosts/guide.ts"
-import { Source } from "../source.ts"
+import { buildPackage } from "../package.ts"
+import { root, Source } from "../source.ts"
 import { codeBlocksOf } from "./markdown.ts"
 
 const PATIENTLY = { timeout: 120_000 }
@@ -15,13 +15,13 @@ const PATIENTLY = { timeout: 120_000 }
 const PORTS = [4222, 8080, 4301, 4302, 4303, 6301, 6302, 6303]
 const free = await freePorts(PORTS.length)
 
-const installation = useInstallation([])
 const folder = mkdtempSync(join(tmpdir(), "lockstep-tutorial-"))
 const project = join(folder, "ledger")
 const tutorial = codeBlocksOf(new Source("docs/guides/tutorial.md").lines)
 
 beforeAll(async () => {
-  await shell(installation, `npx lockstep init ${project}`)
+  await buildPackage()
+  await shell(root, `dist/cli.js init ${project}`) // the file that npx runs in a clone
   await shell(project, "npm install --prefer-offline --no-audit")
   write("package.json", readFileSync(join(project, "package.json"), "utf8"))
   for (const file of blocks("ts file")) write(/^\/\/ (\S+)/.exec(file)?.[1] ?? "", file)
