@@ -8,6 +8,10 @@ const site = resolve(import.meta.dirname, "..")
 const root = resolve(site, "../..")
 /** The files that pages link to and that are no pages, such as a server's configuration. */
 const linkedFiles = new Set<string>()
+/** The theme's column would cut off the examples, whose lines have up to 110 characters. */
+const WIDE_CODE = `html:root { --vp-layout-max-width: min(100vw, 1640px) }
+  .vp-doc pre { --vp-code-font-size: 0.8125em }
+  #app .VPDoc.has-aside .content-container { max-width: 920px }`
 
 export default defineConfig({
   title: "Lockstep",
@@ -16,6 +20,7 @@ export default defineConfig({
   srcExclude: ["{framework,samples,services,test}/**", "infra/!(grafana)/**", "!(README).md"],
   outDir: join(root, ".cache/site"),
   cacheDir: join(root, ".cache/site-build"),
+  head: [["style", {}, WIDE_CODE]],
   rewrites: (page) => page.replace(/README\.md$/, "index.md"),
   markdown: { anchor: { slugify }, languageAlias: { haproxy: "ini" }, config: rewriteLinks },
   themeConfig: {
@@ -26,12 +31,31 @@ export default defineConfig({
     ],
     sidebar: sidebarOf(readFileSync(join(root, "docs/README.md"), "utf8")),
     outline: [2, 3],
-    search: { provider: "local", options: { detailedView: true } },
+    search: {
+      provider: "local",
+      options: {
+        miniSearch: {
+          searchOptions: {
+            combineWith: "AND",
+            boostDocument: (page: string) => (/\/(reference|internals)\//.test(page) ? 1 : 3),
+          },
+        },
+      },
+    },
   },
-  // The pages lie outside this package, so they cannot resolve its Vue by themselves.
   vite: {
-    resolve: { alias: { vue: join(site, "node_modules/vue") } },
     build: { chunkSizeWarningLimit: 4000 },
+    plugins: [
+      {
+        // The pages lie outside this package, so they cannot resolve its Vue by themselves.
+        name: "vue-of-the-site",
+        enforce: "pre",
+        resolveId(id, _, options) {
+          if (!/^vue(\/|$)/.test(id)) return undefined
+          return options.ssr === true ? { id, external: true } : this.resolve(id, join(site, "package.json"))
+        },
+      },
+    ],
   },
   buildEnd({ outDir }) {
     for (const file of linkedFiles) cpSync(join(root, file), join(outDir, `${file}.txt`))
