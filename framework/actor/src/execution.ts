@@ -70,7 +70,7 @@ export interface ActorToExecute {
   readonly row: Uint8Array | undefined
   /**
    * In CRDT modes, the already decoded form of `row`, if the replica has it in memory. Saves decoding the row
-   * again. The executor may mutate this object.
+   * again. The executor may mutate this object. Reading `row` may then encode the whole state.
    */
   readonly decoded?: object
 }

@@ -44,7 +44,8 @@ export function admitCommand(job: Job, index: number, actor: JobActor): Admitted
     outcomes.refused(reason, detail)
   }
   const { message } = command
-  const { type, key, row } = execution.actors[command.actor] as ActorToExecute // the caller checked the index
+  const target = execution.actors[command.actor] as ActorToExecute // the caller checked the index
+  const { type, key } = target
   const { ownership, client: caller } = execution
   const screened = screenCall({
     type,
@@ -62,7 +63,7 @@ export function admitCommand(job: Job, index: number, actor: JobActor): Admitted
   const keysOf = (definition: ActorDefinition): ActorKeys => {
     const pages = loaded?.pages ?? new ActorPages(new StagedPages(job.pageSource), type, key)
     return {
-      answers: loaded === undefined || loaded.instance instanceof FrozenActor ? row : loaded.answers,
+      answers: loaded === undefined || loaded.instance instanceof FrozenActor ? target.row : loaded.answers,
       retention: keyRetentionAt(options, execution, definition, pages),
     }
   }

@@ -151,7 +151,8 @@ export class Job {
 
   #load(target: ActorToExecute, member: string): JobActor {
     const { gate, definitions } = this.parts.options
-    const { type, key, row } = target
+    const { type, key, decoded } = target
+    const row = decoded === undefined ? target.row : undefined // CRDTs have no migrations
     const definition = definitions.get(type)
     // A stuck migration has a quarantine of its own, because a call of any method would run it.
     const detail =

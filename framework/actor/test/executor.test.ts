@@ -359,7 +359,13 @@ describe("an executor with a CRDT adapter", () => {
       return items.length === junk ? undefined : encode(items.slice(junk))
     },
   }
-  const run = (member: string, args: ReadonlyArray<unknown>, kind: ExecutionRequest["kind"] = "command") => {
+  const stored = { type: "Shelf", key: "a", id: "Shelf a", row: encode(["book"]) }
+  const run = (
+    member: string,
+    args: ReadonlyArray<unknown>,
+    kind: ExecutionRequest["kind"] = "command",
+    actor = stored,
+  ) => {
     const executor = new Executor({
       definitions: defineActors([Shelf]),
       clock: () => 5,
@@ -368,7 +374,7 @@ describe("an executor with a CRDT adapter", () => {
       onUncaught: () => undefined,
       state,
     })
-    const actors = [{ type: "Shelf", key: "a", id: "Shelf a", row: encode(["book"]) }]
+    const actors = [actor]
     const commands = [{ actor: 0, member, args: encode(args), trace: undefined }]
     const of = { token: 1, client: "c", session: 1, number: 1, room: ROOM, kind }
     return new Promise<ExecutionResult>((resolve) => executor.run({ ...of, actors, commands }, resolve))
@@ -377,6 +383,17 @@ describe("an executor with a CRDT adapter", () => {
   it("returns a command's operations instead of the resulting state", async () => {
     expect((await run("put", ["lamp"])).rows).toEqual([encode(["lamp"])])
     expect((await run("count", [], "query")).rows).toEqual([undefined])
+  })
+
+  it("does not read the row of a decoded actor, because that would encode all its state", async () => {
+    const decoded = {
+      ...stored,
+      decoded: stored.row,
+      get row(): Uint8Array {
+        throw new Error("the row was read")
+      },
+    }
+    expect((await run("put", ["lamp"], "command", decoded)).rows).toEqual([encode(["lamp"])])
   })
 
   it("discards non-serializable state and changes made by queries", async () => {
