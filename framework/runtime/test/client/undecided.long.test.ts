@@ -149,7 +149,7 @@ describe("a full log", () => {
     const error = await undecided(Overloaded, fill())
     expect(error.tookEffect).toBe("no")
     expect(error.message).toMatch(
-      /^The log refused the command: the log is full: truncate the log or raise log\.maxBytes\. The command was not/,
+      /^The log refused the command: the log is full: truncate the log or raise log\.maxBytes\. The command was not executed; retry when that is resolved\.$/,
     )
     await equal(hosts.slice(-3))
     expect(hosts.at(-1)?.status[0]?.executed).toBe(pages / 20_000)

@@ -283,7 +283,8 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     // executed".
     if (pending.appends > 1) return this.#appendUnknown(token, nowMs, detail)
     const what = pending.kind === "opening" ? "the request to open a session" : "the command"
-    this.#session.refuse(pending, () => new Overloaded(`The log refused ${what}: ${detail}`))
+    const advice = "The command was not executed; retry when that is resolved"
+    this.#session.refuse(pending, () => new Overloaded(`The log refused ${what}: ${detail}`, advice))
     this.#dispatch(nowMs)
   }
 
