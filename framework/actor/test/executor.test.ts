@@ -389,7 +389,7 @@ describe("an executor with a CRDT adapter", () => {
     const decoded = {
       ...stored,
       decoded: stored.row,
-      get row(): Uint8Array {
+      get row(): never {
         throw new Error("the row was read")
       },
     }
