@@ -46,6 +46,8 @@ it("a primary-backup group splits twice under load, and keeps its calls and mess
   await using client = await connect({ servers })
   const posts = KEYS.map((key) => client.actor(Post, key))
   await using hasty = await connect({ servers, limits: { deadlineMs: 500 } })
+  // On a busy machine, the first election may outlast that deadline.
+  await expect.poll(() => hasty.actor(Post, "k0").read(), { timeout: 30_000 }).toEqual([])
   const failures = await Promise.all(
     KEYS.map((key) =>
       hasty
