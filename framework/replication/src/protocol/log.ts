@@ -55,8 +55,8 @@ export type LogOutput =
    */
   | { readonly _tag: "Reattach"; readonly complaint?: HaltReport }
   /**
-   * This replica's probation is over, so it votes again. The replica was barred from voting after a fault,
-   * and f+1 other replicas have now reported the same state digest as this replica.
+   * This replica's probation is over, so it may vote again. Either f+1 other replicas have reported the same state
+   * digest as this replica, or it now runs another build than the group.
    */
   | { readonly _tag: "Trusted" }
 

@@ -159,8 +159,8 @@ type GroupEvent =
    */
   | ({ readonly event: "rejoining"; readonly partition: number; readonly evidence?: string } & HaltReport)
   /**
-   * The replica has resumed voting after it rebuilt its state. It was on probation until f+1 peers reported
-   * the same state as its own.
+   * The replica may vote again after it rebuilt its state. It was on probation until f+1 peers reported the same
+   * state as its own, or until it ran another build than the group.
    */
   | { readonly event: "trusted"; readonly partition: number }
   /**

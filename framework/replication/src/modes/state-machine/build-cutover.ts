@@ -122,6 +122,11 @@ export class BuildCutover {
     return this.#isFollowing
   }
 
+  /** Whether the replica executes nothing until the group switches to its build. */
+  get awaitsOwnBuild(): boolean {
+    return this.#isFollowing && !this.#isOwnBuildActive
+  }
+
   /** Whether this replica releases nothing until the log names its first build. */
   get awaitsFirstBuild(): boolean {
     return this.#announces && this.#stated.beginsWithBuild && !this.isStated && !this.#isServedWithoutBuild

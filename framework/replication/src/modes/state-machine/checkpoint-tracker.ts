@@ -41,6 +41,8 @@ import { STATE_MACHINE_ENTRIES } from "./entries.ts"
 const ATTEST_RETRY_TICKS = 4
 /** While results are withheld, an attestation that is missing after this many ticks is due at every tick. */
 const URGENT_AFTER_TICKS = 2
+/** A replica on probation requests a checkpoint at this interval, because a quiet group may take none for days. */
+const PROBATION_TICKS = 20
 
 /**
  * The quorum sizes for checkpoints, and whether replicas store checkpoints as whole copies or as
@@ -146,6 +148,8 @@ export class CheckpointTracker {
   #lastSeq = 0
   /** The number of ticks until the replica may repeat its request for an early checkpoint. */
   #requestTicks = 0
+  /** The number of ticks that the replica has been on probation since its last checkpoint or request. */
+  #probationTicks = 0
   readonly #mayEvict: boolean = false
   /** The position of the last compaction request that this replica has executed. */
   #compactedAt = 0
@@ -294,7 +298,7 @@ export class CheckpointTracker {
     this.#bytes += bytes
     this.#batches += batches
     const isDue =
-      (result._tag === "MemoryLow" && result.asOf >= this.#lastSeq) ||
+      (result._tag === "EarlyCheckpoint" && result.asOf >= this.#lastSeq) ||
       this.#batches >= checkpointEveryBatches ||
       this.#commands >= COMMANDS_BETWEEN_CHECKPOINTS_MAX ||
       this.#bytes >= checkpointEveryBytes
@@ -305,8 +309,9 @@ export class CheckpointTracker {
     return [...complete, ...this.#mark(isReplayed, this.#rowsPerStep)]
   }
 
-  /** Whether the replica needs a checkpoint to evict its actors. */
-  get isLowOnMemory(): boolean {
+  /** Whether the replica needs a checkpoint to evict its actors, or to end its probation. */
+  get isNeededEarly(): boolean {
+    if (this.#voter.probation === "open") return this.#probationTicks >= PROBATION_TICKS
     const loaded = this.#changes?.loaded ?? 0
     return this.#mayEvict && loaded > 0 && loaded >= this.#headroom
   }
@@ -317,9 +322,10 @@ export class CheckpointTracker {
    */
   earlyRequest(asOf: number): Uint8Array | undefined {
     const isWriting = this.#persistedSeq < this.#markedAt
-    if (!this.#voter.mayVote || isWriting || this.#requestTicks > 0) return undefined
+    if (isWriting || this.#requestTicks > 0) return undefined
     if (!this.#state.mayAskForCheckpoint(replicaSource(this.#options))) return undefined
     this.#requestTicks = ATTEST_RETRY_TICKS
+    this.#probationTicks = 0
     return STATE_MACHINE_ENTRIES.encode("EarlyCheckpoint", { asOf })
   }
 
@@ -446,6 +452,7 @@ export class CheckpointTracker {
    */
   persisted(seq: number): Uint8Array | undefined {
     this.#persistedSeq = seq
+    this.#probationTicks = 0
     const taken = this.#taken.get(seq)
     if (taken === undefined) return undefined
     taken.durable = taken.isKept
@@ -508,6 +515,7 @@ export class CheckpointTracker {
     { withholdsResults }: { readonly withholdsResults: boolean },
   ): Uint8Array | undefined {
     if (this.#requestTicks > 0) this.#requestTicks--
+    if (this.#voter.probation === "open" && this.#changes !== undefined) this.#probationTicks++
     const [last] = [...this.#taken.keys()].slice(-1)
     if (last === undefined) return undefined
     const ticks = ++this.#ticks

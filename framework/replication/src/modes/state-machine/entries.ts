@@ -37,7 +37,7 @@ export const STATE_MACHINE_ENTRIES = defineEntries({
   }),
 
   /**
-   * A voter was short of memory at position `asOf`. Every replica takes the next checkpoint now, unless one has begun
+   * A voter needed a checkpoint at position `asOf`. Every replica takes the next checkpoint now, unless one has begun
    * since. It counts from version 4 of the execution rules.
    */
   EarlyCheckpoint: entryKind({ kind: 12, writer: undefined, body: struct({ asOf: varint }) }),

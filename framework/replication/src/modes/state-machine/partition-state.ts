@@ -57,7 +57,7 @@ export type EntryResult =
   | { readonly _tag: "Upgraded"; readonly build: Exclude<SchemaEntryResult, "ignored"> }
   | { readonly _tag: "RateLimitsSet" }
   | { readonly _tag: "CheckpointRequested" }
-  | { readonly _tag: "MemoryLow"; readonly asOf: number }
+  | { readonly _tag: "EarlyCheckpoint"; readonly asOf: number }
   | { readonly _tag: "Compacted" }
   /** The entry decides a verdict. Unless it `isReflected`, the state holds the changes of the skipped execution. */
   | { readonly _tag: "Skipped"; readonly execution: Execution; readonly isReflected: boolean }
@@ -322,7 +322,7 @@ export class PartitionState {
         return this.#takesRequests ? { _tag: "CheckpointRequested" } : DONE
       case "EarlyCheckpoint":
         if (!this.executes) return DONE
-        return this.mayAskForCheckpoint(source) ? { _tag: "MemoryLow", asOf: envelope.asOf } : REJECTED
+        return this.mayAskForCheckpoint(source) ? { _tag: "EarlyCheckpoint", asOf: envelope.asOf } : REJECTED
       case "Compaction":
         return this.#compact(envelope.resultsUpTo)
       case "Stuck":

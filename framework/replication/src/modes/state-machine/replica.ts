@@ -233,7 +233,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#reportWaitReason(outputs)
     if (!this.#hasEnded && !this.#isIn("ReadingAhead")) this.#stepCutover(outputs)
     const isSplitting = input._tag === "Checkpoint" && input.reason === "split"
-    const wantsCheckpoint = this.#isExecuting && (isSplitting || this.#checkpoints.isLowOnMemory)
+    const wantsCheckpoint = this.#isExecuting && (isSplitting || this.#checkpoints.isNeededEarly)
     const request = wantsCheckpoint ? this.#checkpoints.earlyRequest(this.#cursor.seq) : undefined
     if (request !== undefined) outputs.push({ _tag: "Append", bytes: request })
     this.#stepVerdicts(outputs)
@@ -312,6 +312,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   #stepCutover(outputs: Array<ReplicaOutput>): void {
     this.#sendReleased(outputs)
     if (this.#isIn("Transferring") || !this.#hasReadAll) return
+    // No peer can confirm a replica that executes nothing. Like a new one, it will start from a certified checkpoint.
+    if (this.#cutover.awaitsOwnBuild && this.#voter.endProbation()) outputs.push({ _tag: "Trusted" })
     if (!this.#hasAttestedAtStart && this.#cutover.isStated) this.#attest(this.#checkpoints.last(), outputs)
     this.#hasAttestedAtStart ||= !this.#mustWithdraw
     const announcement = this.#mayAppend
@@ -652,7 +654,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       case "Rejected":
         return void this.#malformed++
       case "CheckpointRequested":
-      case "MemoryLow":
+      case "EarlyCheckpoint":
       case "Compacted": // both are for the checkpoint tracker
       case "Done":
     }
@@ -749,7 +751,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     { confirmed, diverged, truncatable }: AttestationComparison,
     outputs: Array<ReplicaOutput>,
   ): void {
-    if (confirmed === true && this.#voter.confirm()) outputs.push({ _tag: "Trusted" })
+    if (confirmed === true && this.#voter.endProbation()) outputs.push({ _tag: "Trusted" })
     if (diverged !== undefined) this.#divergence ??= diverged
     else if (truncatable !== undefined) outputs.push({ _tag: "Truncatable", below: truncatable })
   }

@@ -54,11 +54,8 @@ export class Voter {
     return this.#probation
   }
 
-  /**
-   * Records that f+1 other replicas have reported the same checkpoint digest as this replica. Returns true if
-   * this ends the replica's probation, the period after a fault during which it may not vote.
-   */
-  confirm(): boolean {
+  /** Ends the period after a fault during which the replica may not vote. Returns false if it is not in one. */
+  endProbation(): boolean {
     if (this.#probation !== "open") return false
     this.#probation = "passed"
     return true
