@@ -44,7 +44,11 @@ const SURVEY = {
     },
   ],
   replicas: [
-    { replica: "r0", clockAheadMs: -3000, partitions: [{ partition: 0, halted: { detail: "a gap" } }] },
+    {
+      replica: "r0",
+      clockAheadMs: -3000,
+      partitions: [{ partition: 0, halted: { reason: "log-gap", detail: "a gap" } }],
+    },
     {
       replica: "r1",
       disk: { freeBytes: 258 * MIB, totalBytes: 1024 * MIB },
@@ -115,6 +119,22 @@ describe("lockstep doctor", () => {
     expect(findingsOf(checkBuilds(manifest, SURVEY))).toEqual(
       containing("build b1 on r0, r1; build b1 of release f00d on r2", "surge, the temporary voter"),
     )
+  })
+
+  it.for([
+    ["log-rewritten", /restore that log from a backup/],
+    ["state-diverged", /^find the cause with lockstep inspect --dissents/],
+    ["store-damaged", /^check its disk/],
+    ["other-setting", /^start it with the same code/],
+    ["wrong-build", /^start it with the same code/],
+  ] as const)("gives the remedy for a replica that has halted with %s", async ([reason, remedy]) => {
+    using project = new Project({ "actors.js": ACTORS })
+    await writeManifest(project)
+    const replicas = [{ replica: "r0", partitions: [{ partition: 0, halted: { reason } }] }]
+    const survey = { ...SURVEY, replicas } as unknown as GroupStatusSnapshot
+    expect([...checkReplicaHealth(readManifest(project.path("lockstep.yaml")), survey)]).toMatchObject([
+      { remedy: expect.stringMatching(remedy) },
+    ])
   })
 
   it("says to restart a server that has turned JetStream off", async () => {

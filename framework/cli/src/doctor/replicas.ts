@@ -99,11 +99,7 @@ function troubleOf(
   logs: GroupStatusSnapshot["logs"],
 ): DoctorFinding | undefined {
   if (partition.halted !== undefined)
-    return {
-      found: `has halted: ${partition.halted.detail}`,
-      remedy:
-        "repair the group's replication log, or restore that log from a backup (docs/operating/recovery.md); restarting the replica is not enough",
-    }
+    return { found: `has halted: ${partition.halted.detail}`, remedy: haltRemedyOf(partition.halted) }
   const found = partition.onProbation ? "is on probation" : lagOf(report, partition, logs)
   const remedy =
     "do not restart another replica until this one has recovered; to watch the recovery, run lockstep status --watch"
@@ -111,6 +107,20 @@ function troubleOf(
   return {
     found,
     remedy: partition.waits === undefined ? remedy : `do what the replica asks for. Otherwise, ${remedy}`,
+  }
+}
+
+function haltRemedyOf({ reason }: NonNullable<PartitionReport["halted"]>): string {
+  switch (reason) {
+    case "state-diverged":
+      return "find the cause with lockstep inspect --dissents. Deploy corrected code with lockstep upgrade, or repair the replica (docs/operating/troubleshooting.md#replicas-disagree)"
+    case "store-damaged":
+      return "check its disk, then restore or empty its data directory. Writes that only this replica had are lost with that directory (docs/operating/recovery.md#a-lost-disk)"
+    case "wrong-build":
+    case "other-setting":
+      return "start it with the same code and settings as the other replicas"
+    default:
+      return "repair the group's replication log, or restore that log from a backup (docs/operating/recovery.md); restarting the replica is not enough"
   }
 }
 
