@@ -33,6 +33,9 @@ const SETTINGS = { version: 1, mode, messaging: true } as const
 class Till {
   @Command()
   open(): void {}
+
+  @Command()
+  close(): void {}
 }
 
 @Replicated({ ...SETTINGS, name: "Order" })
@@ -46,6 +49,7 @@ class Order {
 }
 
 const resources = new AsyncDisposableStack()
+let till: Record<"open" | "close", () => Promise<void>>
 let upgradeTo: (...actors: Array<ActorClass>) => Promise<GroupUpgrade>
 
 beforeAll(async () => {
@@ -57,6 +61,7 @@ beforeAll(async () => {
   const client = resources.use(await connect({ servers }))
   await client.actor(Order, "17").ship()
   for (const key of "ab") await client.actor(Till, key).open()
+  till = client.actor(Till, "a")
   const connection = resources.use(await openConnection({ servers, name: "operator" }))
   const before = await collectGroupStatus(connection, { group: "main", expected: ["r0"] })
   upgradeTo = async (...actors) => {
@@ -213,4 +218,24 @@ it("does not say that a failed read of the gate may have taken effect", async ()
   await expect(warningsOf(() => runGate([group], GATE))).rejects.toThrow(
     /^could not compare the new build with the running one: cannot use NATS at n0 \(timeout\)\. Nothing was changed\.$/,
   )
+})
+
+it("names every method that differs in the gate's advice", async () => {
+  @Replicated({ ...SETTINGS, name: "Till" })
+  class NewTill {
+    @Command()
+    open(): string {
+      return "opened"
+    }
+
+    @Command()
+    close(): string {
+      return "closed"
+    }
+  }
+  const group = surveyedAfter(async () => {}, await upgradeTo(NewTill, Order))
+  using _ = setInterval(() => void Promise.allSettled([till.open(), till.close()]), 100)
+  await expect(warningsOf(() => runGate([group], { ...GATE, watchMs: 60_000 }))).rejects.toMatchObject({
+    next: expect.stringContaining("add --accept Till.open --accept Till.close."),
+  })
 })

@@ -85,7 +85,7 @@ describe("a state-machine group", { timeout: 480_000 }, () => {
     const { ended } = group.upgrade(NEW, "--restart", "exit 7 # {replica}", "--no-surge")
     expect(await ended).toMatchObject({
       code: 4,
-      stderr: expect.stringContaining("restart command for r0 exited with 7"),
+      stderr: expect.stringMatching(/restart command for r0 exited with 7[^]*run the same command again/),
     })
     expect((await group.survey()).rosters).toMatchObject([{ epoch: 1 }]) // no temporary voter joined
   })

@@ -159,8 +159,9 @@ async function compareBuilds(group: GroupUpgrade, options: BuildComparisonOption
     print(`  ${method}: ${differing} of ${calls} differ${isAccepted(method, options) ? " (accepted)" : ""}`)
   }
   const difference = firstDifference(statuses, options)
-  if (difference !== undefined) throw differenceFailure(difference, label)
-  return compared
+  if (difference === undefined) return compared
+  const differing = findings.flatMap(([name, { first }]) => (first && !isAccepted(name, options) ? name : []))
+  throw differenceFailure(difference, new Set(differing), label)
 }
 
 async function runComparison(
@@ -262,6 +263,7 @@ function isAccepted(method: string, { accept, leaving }: BuildComparisonOptions)
 
 function differenceFailure(
   { partition, first: { seq, type, key, member, voted, own, actions } }: PartitionDifference,
+  differing: ReadonlySet<string>,
   label: string,
 ): Failure {
   const lines = [
@@ -272,7 +274,8 @@ function differenceFailure(
     `voted   ${actions === undefined ? formatOutcome(voted) : formatActions(actions.voted)}`,
     `new     ${actions === undefined ? formatOutcome(own) : formatActions(actions.own)}`,
   ]
-  const next = `if the different result is intended, add --accept ${type}.${member}. Otherwise fix the new code; the bug may be in this method, in an earlier call that changed the actor's state, or in a migration`
+  const flags = Array.from(differing, (method) => `--accept ${method}`).join(" ")
+  const next = `if every difference is intended, add ${flags}. Otherwise fix the new code; the bug may be in a method that differs, in an earlier call that changed the actor's state, or in a migration`
   return new Failure("refused", lines.join("\n  "), next)
 }
 

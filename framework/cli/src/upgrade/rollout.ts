@@ -112,14 +112,14 @@ export class Rollout {
       () => [],
     )
     const previous = previousReleaseOf(groups)
-    const rollback =
+    const undo =
       previous === undefined
-        ? "restore the old code and then run lockstep upgrade"
+        ? "restore the code that ran before and then run lockstep upgrade"
         : `run it with --release ${previous}`
     return new Failure(
       "unfinished",
       [`${why.replace(/\.$/, "")}. No more replicas will be restarted.`, ...states].join(" "),
-      `check the output of the replica named above. ${restarter.advice}To continue the upgrade, run lockstep upgrade again. To roll back, ${rollback}, unless the new build has already stored a later version of a class`,
+      `check the output of the replica named above. ${restarter.advice}To continue, run the same command again. To undo it, ${undo}, unless the new build has already stored a later version of a class`,
     )
   }
 }
