@@ -6,7 +6,7 @@ import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { parseSync } from "rolldown/utils"
 import { beforeAll, describe, expect, it } from "vitest"
-import { manifest, TSC, useInstallation, userEnvironment } from "../e2e/installation.ts"
+import { manifest, run, TSC, useInstallation, userEnvironment } from "../e2e/installation.ts"
 import { sources } from "../source.ts"
 import { type Example, examplesOfDocstrings, examplesOfPage } from "./examples.ts"
 import { isManualPage } from "./markdown.ts"
@@ -59,6 +59,37 @@ describe.each([...Map.groupBy(examples, ({ origin }) => origin)])("%s", (origin,
         status: 0,
       })
     })
+})
+
+it("the migration of docs/guides/new-version.md opens a wallet that version 1 has stored", () => {
+  const page = examples.find(({ origin }) => origin === "docs/guides/new-version.md")
+  const program = `
+import { setTimeout } from "node:timers/promises"
+import { Command, connect, host, Replicated, stateMachine } from "lockstep"
+import { startServer } from "lockstep/develop"
+import { Wallet } from "./${page?.name}.mjs"
+
+class Old { euros = 0; deposit(euros) { this.euros += euros } }
+Command()(Old.prototype, "deposit", Object.getOwnPropertyDescriptor(Old.prototype, "deposit"))
+Replicated({ name: "Wallet", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })(Old)
+
+await using server = await startServer()
+const [servers, replicas, hosts] = [server.url, ["r0", "r1", "r2"], {}]
+async function deploy(build) {
+  for (const replica of replicas) {
+    await hosts[replica]?.drain()
+    hosts[replica] = await host({ servers, actors: [build], replica, create: { replicas }, dataDir: replica })
+    while (!hosts[replica].caughtUp) await setTimeout(10)
+  }
+}
+await deploy(Old)
+await using client = await connect({ servers })
+await client.actor(Old, "ada").deposit(5)
+await deploy(Wallet)
+console.log(await client.actor(Wallet, "ada").depositCents(50n))
+await Promise.all(Object.values(hosts).map((one) => one.drain()))`
+  writeFileSync(join(folder, "migration.mjs"), program)
+  expect(run(folder, process.execPath, "migration.mjs")).toBe("550n\n")
 })
 
 function syntaxErrorsOf({ origin, name, code }: Example): ReadonlyArray<string> {
