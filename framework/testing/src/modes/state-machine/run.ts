@@ -374,9 +374,9 @@ function namesBuild({ header }: { readonly header: Uint8Array }): boolean {
   return decodeCheckpointHeader(header).builds !== undefined
 }
 
-/** Counts every entry but a statement that the replica is stuck. */
+/** Counts every entry but a statement that the replica is stuck, and a request for the checkpoint that may confirm it. */
 function isVoteOrAttestation(output: ReplicaOutput): boolean {
   return output._tag === "Append"
-    ? STATE_MACHINE_ENTRIES.decode(output.bytes)._tag !== "Stuck"
+    ? !["Stuck", "EarlyCheckpoint"].includes(STATE_MACHINE_ENTRIES.decode(output.bytes)._tag)
     : output._tag === "Send"
 }
