@@ -58,7 +58,7 @@ const {
 
 /** A project is a way to run a file. It does not depend on the file's suite. */
 function projectOf(file: string): "pure" | "alone" | "unbundled" | "real" | "long" | "heavy" {
-  if (/^test\/(e2e\/shop-split|chaos\/primary-backup\/primary-backup)\.long/.test(file)) return "heavy"
+  if (/\/(shop-split|chaos\/primary-backup\/primary-backup|upgrade-project)\.long/.test(file)) return "heavy"
   const text = readFileSync(join(import.meta.dirname, file), "utf8")
   if (isLong(file)) return replacesModules(text) ? "unbundled" : "long"
   if (/^framework\/actor\/test\/(actors-twice|guard|temporal)\.test/.test(file)) return "alone"
