@@ -12,7 +12,8 @@ const LONG_SUITES = {
   "end-to-end": /^test\/(e2e|manual|clients)\//,
   operations: /\/unfinished\./,
   upgrade: /upgrade|changed-|removed-class|rolling-restart|\/(build|schema)\./,
-  recovery: /backup\.|rebuild|recovery|rescue|checkpoints|compact|truncate|disks|election|stuck|fatal/,
+  recovery:
+    /backup\.|\/data[.-]|rebuild|recovery|rescue|checkpoints|compact|truncate|disks|election|stuck|fatal/,
   scaling: /split|placement|membership|move|replace-replica|rebalance|sites/,
   deploy: /^(framework\/cli|services)\//,
   runtime: /./,
