@@ -1,4 +1,5 @@
 import { randomInt } from "node:crypto"
+import { createSocket, type Socket } from "node:dgram"
 import { createServer } from "node:net"
 
 /**
@@ -10,16 +11,27 @@ export async function findFreePorts(count: number): Promise<ReadonlyArray<number
   const ports = new Set<number>()
   while (ports.size < count) {
     const port = randomInt(10_000, 32_768)
-    if (recent.includes(port)) continue
-    recent = [port, ...recent.slice(0, RECENT_MAX)]
-    if (await isFree(port)) ports.add(port)
+    if ((await reserve(port)) && (await isFree(port))) ports.add(port)
   }
   return [...ports]
 }
 
-/** The ports drawn last. Their servers may not listen yet, as when a cluster draws its routes before its client ports. */
-let recent: ReadonlyArray<number> = []
-const RECENT_MAX = 256
+const reservations: Array<Socket> = []
+const RESERVATIONS_MAX = 256
+
+/**
+ * Keeps other draws, also those of other processes, from taking a port before its server listens. The lock is the UDP
+ * port of the same number: no server needs it, and the OS frees it when the process exits.
+ */
+async function reserve(port: number): Promise<boolean> {
+  const lock = createSocket("udp4").unref()
+  const error = await new Promise<NodeJS.ErrnoException | void>((resolve) => {
+    lock.once("error", resolve).bind({ port, address: "127.0.0.1", exclusive: true }, resolve)
+  })
+  if (error) lock.close()
+  else if (reservations.push(lock) > RESERVATIONS_MAX) reservations.shift()?.close()
+  return error?.code !== "EADDRINUSE" // a sandbox may forbid UDP
+}
 
 async function isFree(port: number): Promise<boolean> {
   const probe = createServer()
