@@ -152,14 +152,11 @@ describe("the pages of idempotency keys", () => {
     expect([...stage.disk.keys()]).toEqual([])
   })
 
-  it("do not begin under the rules of Lockstep 0.2.0, or beside one of its replicas", () => {
-    const [machine, primary] = [new StateMachineStage(Merchant), new PrimaryStage(Merchant)]
-    machine.stage.semantics = 4
-    primary.request = { legacyReaders: ["r2"] }
-    for (const stage of [machine, primary]) {
-      pay(stage, 1, 1001)
-      expect([stage.pages(), pay(stage, 2), pay(stage, 1)]).toEqual([[], [receipt(2)], [receipt(1002)]])
-    }
+  it("do not begin under the rules of Lockstep 0.2.0", () => {
+    const stage = new StateMachineStage(Merchant)
+    stage.stage.semantics = 4
+    pay(stage, 1, 1001)
+    expect([stage.pages(), pay(stage, 2), pay(stage, 1)]).toEqual([[], [receipt(2)], [receipt(1002)]])
   })
 
   it("warn of an eviction at a primary without a disk", () => {

@@ -96,7 +96,6 @@ function primary(actorClass: ActorClass) {
   }
   let executor = new Executor(options)
   let row: Uint8Array | undefined
-  const legacyReaders: Array<string> = []
   const batch = (...calls: ReadonlyArray<[member: string, args: unknown]>) => {
     const commands = calls.map(([member, args]) => ({
       actor: 0,
@@ -116,7 +115,6 @@ function primary(actorClass: ActorClass) {
         commands,
         room: 1e6,
         kind: "command",
-        legacyReaders,
       },
       (done) => {
         row = done.rows[0] ?? row
@@ -127,7 +125,6 @@ function primary(actorClass: ActorClass) {
   }
   return {
     batch,
-    legacyReaders,
     send: (member: string, args: unknown) => batch([member, args])[0],
     reload: () => void (executor = new Executor(options)),
   }
@@ -255,19 +252,6 @@ describe("a primary", () => {
     expect(outcomes).toMatchObject([{ value: 1 }, UNDONE, { value: 2 }])
   })
 
-  it("stores nothing that an older backup cannot read", () => {
-    const { send, legacyReaders } = primary(Account)
-    legacyReaders.push("r2")
-    expect(send("store", ["hole", 0])).toMatchObject({
-      detail: expect.stringMatching(/is a hole.*upgrade Lockstep on r2$/),
-    })
-    send("store", ["frozen", 0])
-    legacyReaders.pop()
-    expect([send("last", []), send("store", ["hole", 0])]).toEqual([
-      returned([1, "object", false]),
-      returned(undefined),
-    ])
-  })
 })
 
 describe("a value class", () => {

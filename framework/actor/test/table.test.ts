@@ -312,12 +312,6 @@ describe("a primary", () => {
     ])
   })
 
-  it("stores no table while a peer runs Lockstep 0.2.0, and names the peer", () => {
-    const stage = new PrimaryStage(Book)
-    stage.request = { legacyReaders: ["r2"] }
-    expect(stage.call("fill", 0, 200, 100)).toMatchObject(refusal(/Table.*upgrade Lockstep on r2/))
-    expect(stage.disk.size).toBe(0)
-  })
 
   it("lets an asynchronous command use its table across waits, and reports damage that it meets", async () => {
     const stage = new PrimaryStage(Book)

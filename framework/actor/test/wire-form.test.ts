@@ -112,14 +112,14 @@ function run(actorClass: ActorClass, semantics?: number) {
   return { outcome: decodeOutcomes(writer.take(), 1)[0], tags: tagsOf(actions) }
 }
 
-function runAtPrimary(legacyReaders: ReadonlyArray<string>, client = NEW) {
+function runAtPrimary(client = NEW) {
   const options = { clock: () => 0, random: () => 0, uuid: () => "", onUncaught: () => undefined }
   const executor = new Executor({ ...options, definitions: defineActors([Linked]) })
   const actors = [{ type: "Linked", key: "a", id: "a", row: undefined }]
   const commands = [{ actor: 0, member: "run", args: encode({ args: [], key: "k" }), trace: undefined }]
   const batch = { token: 0, client, session: 1, number: 0, room: Infinity, kind: "command" } as const
   return new Promise<Parameters<Parameters<Executor["run"]>[1]>[0]>((resolve) =>
-    executor.run({ ...batch, actors, commands, routes, legacyReaders }, resolve),
+    executor.run({ ...batch, actors, commands, routes }, resolve),
   )
 }
 
@@ -200,7 +200,7 @@ describe("an earlier client gets sorted, bare data", () => {
       true,
     )
     script = () => UNSORTED
-    for (const outcome of [writer.view(), (await runAtPrimary([], client)).outcomes])
+    for (const outcome of [writer.view(), (await runAtPrimary(client)).outcomes])
       expect(hasWireTags(outcome)).toBe(client === NEW)
   })
 })
@@ -219,16 +219,6 @@ describe("messages and events", () => {
     expect(run(Plain, 4).tags).toEqual(["none", "none", "none", "none"])
   })
 
-  it("have none, like stored outcomes, while a backup cannot read them", async () => {
-    script = sendAll
-    const { actions, outcomes, rows } = await runAtPrimary(["r2"])
-    expect([tagsOf(actions?.[0]), hasWireTags(outcomes)]).toEqual([["none", "none", "none", "none"], false])
-    expect(Buffer.from(rows[0] ?? []).includes(encode(UNSORTED))).toBe(true)
-    script = (context) => context.emit(new URL("a:b"))
-    expect(decodeOutcomes((await runAtPrimary(["r2"])).outcomes, 1)).toMatchObject([
-      { code: "InvalidArgument" },
-    ])
-  })
 })
 
 describe("a stack overflow undoes its call", () => {
@@ -264,7 +254,7 @@ describe("a stack overflow undoes its call", () => {
       throw new ActorError("No", Object.defineProperty([0], 0, { get }))
     }
     expect(run(Plain).outcome).toMatchObject(UNDONE)
-    expect(decodeOutcomes((await runAtPrimary([])).outcomes, 1)).toMatchObject([UNDONE])
+    expect(decodeOutcomes((await runAtPrimary()).outcomes, 1)).toMatchObject([UNDONE])
     expect(run(Plain, 4).outcome).toMatchObject({ reason: "ResultUnsupported" })
   })
 })

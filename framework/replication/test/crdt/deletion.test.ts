@@ -58,14 +58,6 @@ describe("deleting a CRDT actor", () => {
     expect(a.row).toEqual(other.row)
   })
 
-  it("refuses to reset a counter that an earlier release would go on reading", () => {
-    const a = gardener("a")
-    a.run(({ set }) => set.add("x"))
-    a.delete({ outdated: ["r1"] })
-    a.run(({ counter }) => counter.add(1))
-    expect(() => a.delete({ outdated: ["r1"] })).toThrow(/state\.counter is a PNCounter.*: r1\. Upgrade/)
-    expect(picture(a.actor)).toEqual({ ...FRESH, counter: 1 })
-  })
 
   it("lets a concurrent assignment survive under last write wins, even an earlier one", () => {
     class Note {

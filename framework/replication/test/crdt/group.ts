@@ -50,13 +50,12 @@ export class Peer<Actor extends object> {
   /** Runs a batch in which a command deletes the actor. */
   delete(
     batch: Partial<Record<"before" | "after", (actor: Actor) => void>> & {
-      readonly outdated?: ReadonlyArray<string>
       readonly wallMs?: number
     } = {},
   ): Made | undefined {
     const { actor } = this
     batch.before?.(actor)
-    const remains = this.#state.delete?.(actor, batch.outdated ?? [])
+    const remains = this.#state.delete?.(actor)
     const fresh = this.#state.activate(this.#definition, remains, this.name) as Actor // as above
     batch.after?.(fresh)
     return this.record(this.#state.changesOf(fresh), batch.wallMs)

@@ -1,11 +1,9 @@
 import { Command, defineActor, Replicated } from "@lockstep/actor"
-import { ReplicaId, type Roster } from "@lockstep/core"
 import { crdt, LWWRegister, multiMaster, MVRegister, ORMap, ORSet } from "@lockstep/replication"
 import { expect, it } from "vitest"
 import { Amount, AMOUNT } from "../../../testing/src/workloads/odd-values.ts"
 import { areLegacyChanges } from "../../src/crdt/change.ts"
 import { crdtFieldsAdapter as adapter } from "../../src/crdt/state.ts"
-import { PeerCapabilities } from "../../src/replica/peer-capabilities.ts"
 import { Peer } from "./group.ts"
 
 @Replicated({ name: "Tag", version: 1, mode: multiMaster({ conflicts: crdt() }), values: [AMOUNT] })
@@ -18,9 +16,9 @@ class Tag {
   touch(): void {}
 }
 
-function run(command: (tag: Tag) => void, legacyReaders?: ReadonlyArray<string>) {
+function run(command: (tag: Tag) => void) {
   const [peer, definition] = [new Peer("r0", adapter, Tag), defineActor(Tag)]
-  const tag = adapter.activate(definition, undefined, peer.name, legacyReaders) as Tag
+  const tag = adapter.activate(definition, undefined, peer.name) as Tag
   command(tag)
   const made = peer.record(adapter.changesOf(tag))
   return {
@@ -43,20 +41,7 @@ it("finds an element whatever the order of its keys", () => {
   expect([tag.seen.has({ a: 20, b: 19 }), isLegacy]).toEqual([true, true])
 })
 
-it("writes only what an older peer reads", () => {
-  expect(run(({ price }) => price.set({ b: Buffer.of(1), a: 2 }), ["r1"]).isLegacy).toBe(true)
-  expect(() => run(({ price }) => price.set(new Amount(1n)), ["r1"])).toThrow(/first upgrade Lockstep on r1/)
-})
 
-it("counts a peer as older while its heartbeats lack the mark", () => {
-  const roster = { voters: ["r0", "r1", "r2"], standbys: [] } as unknown as Roster
-  const capabilities = new PeerCapabilities(ReplicaId("r0"), roster)
-  const after = (text: string) => (
-    capabilities.record(ReplicaId("r1"), Number(text), text),
-    capabilities.legacyReaders
-  )
-  expect([after("2"), after("+2")]).toEqual([["r1"], []])
-})
 
 it("holds values in a unit test, outside any replica", () => {
   const { price } = new Tag()

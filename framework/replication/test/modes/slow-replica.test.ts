@@ -5,7 +5,6 @@ import { describe, expect, it } from "vitest"
 import { CausalHistory } from "../../src/modes/multi-master/causal-history.ts"
 import { ReplicaSelector } from "../../src/modes/multi-master/replica-selector.ts"
 import { PaceMessage, PaceMonitor } from "../../src/replica/pace-monitor.ts"
-import { PeerCapabilities } from "../../src/replica/peer-capabilities.ts"
 import { WireFormatByte } from "../../src/wire/formats.ts"
 import { value } from "../harness/call.ts"
 import { Cluster } from "../harness/cluster.ts"
@@ -302,12 +301,6 @@ describe("a replica's verdict on itself", () => {
     expect(cluster.seen.peerMessages.filter(({ bytes }) => bytes[0] === WireFormatByte.Pace)).toEqual([])
   })
 
-  it("asks no replica of an earlier version", () => {
-    const capabilities = new PeerCapabilities(R0, baskets().membership.roster)
-    capabilities.record(R1, 2, "2")
-    capabilities.record(R2, 2, "+2")
-    expect(capabilities.pacedVoters).toEqual([R2])
-  })
 })
 
 it("a slow peer that has forgotten its verdict stays slow until its delay is short", () => {
