@@ -30,6 +30,26 @@ describe("replicated code", () => {
   })
 })
 
+describe("earlier execution rules", () => {
+  const today = within(/^(framework|services)\/[^/]+\/src\/(?!.*earlier\/)/)
+
+  it("are told apart by their numbers only in the folders named earlier", () => {
+    const version = String.raw`([sS]emantics\w*|versionOf|earlierRules|[rR]ules\.version)`
+    const compared = new RegExp(String.raw`\b\w*${version}\b[^&|,;{]*?([<>]=?|[!=]==) *\d|\.earlierRules\b`)
+    expect(today.flatMap((file) => file.matching(compared))).toEqual([])
+  })
+
+  it("have switches only in the outbox and in runs, where no view of a class reaches", () => {
+    const frozen = /\/(outbox|workflow)\/|state-machine\/messaging\.ts$/
+    const switches = within(/\/earlier\/(workflow-)?rules\.ts$/).flatMap(({ text }) =>
+      Array.from(text.matchAll(/^ {2}readonly (\w+): boolean$/gm), ([, name]) => name),
+    )
+    const read = new RegExp(String.raw`[rR]ules\w*(\(.*\))?\??\.(${switches.join("|")})\b`)
+    expect(switches.length).toBeGreaterThan(20)
+    expect(today.filter(({ path }) => !frozen.test(path)).flatMap((file) => file.matching(read))).toEqual([])
+  })
+})
+
 describe("programs", () => {
   it("import Effect's modules one by one, because its index slows every start", () => {
     const files = within(/^(framework\/cli|services\/replica)\/src\//)

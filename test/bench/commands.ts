@@ -128,7 +128,7 @@ function primaryOf(actorClass: ActorClass): Engine {
     const actors = [{ type: "Counter", key: "a", id: "a", row }]
     let count = 0
     executor.run(
-      { token: 0, client: "c", session: 1, number: 0, room: 1e6, kind: "command", actors, commands },
+      { token: 0, client: "crqhmv_1", session: 1, number: 0, room: 1e6, kind: "command", actors, commands },
       (done) => {
         row = done.rows[0] ?? row
         count = countExecuted(done.outcomes, batch.length)

@@ -145,7 +145,7 @@ function run(actorClass: ActorClass, { member, args = [], row, kind = "command" 
   const commands = [{ actor: 0, member, args: encode(args), trace: undefined }]
   let result: { readonly outcome?: unknown; readonly row?: Uint8Array | undefined } = {}
   new Executor({ definitions, ...world }).run(
-    { token: 1, client: "c", session: 1, number: 1, room: 1024, kind, actors, commands },
+    { token: 1, client: "crqhmv_1", session: 1, number: 1, room: 1024, kind, actors, commands },
     ({ outcomes, rows }) => (result = { outcome: decodeOutcomes(outcomes, 1)[0], row: rows[0] }),
   )
   return result

@@ -27,7 +27,7 @@ const CONSTANTS: Readonly<Record<string, string>> = {
   "the same, with `idempotencyPeriod`": "actor/idempotency-cache withPeriod",
   "the same, with erasure coding": "actor/idempotency-cache inMemory",
   "a message's arguments": "actor/messaging MESSAGE_BYTES_MAX",
-  "all messages and events of one command": "actor/execution-rules sentBytesMax",
+  "all messages and events of one command": "actor/actor-class sentBytesMax",
   "the period of a recurring timer": "actor/send-options PERIOD_MS_MIN",
   "a chain of messages": "replication/outbox/settings hops",
   "a class's timers": "replication/outbox/settings perEntry",

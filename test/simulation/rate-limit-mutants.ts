@@ -8,12 +8,11 @@ export const RATE_LIMIT_MUTANTS: ReadonlyArray<Mutant> = [
     name: "throttled-but-executed",
     bug: "a replica refuses a command that exceeds the rate limit, but also executes it",
     file: EXECUTOR,
-    find: "      if (refusal !== undefined) {\n",
-    replace: `      if (refusal !== undefined) {
-        const end = writer.length
-        if (refusal.reason === "Throttled") this.#actors.execute(writer, target, command, position)
-        writer.truncate(end)
-`,
+    find: "    if (refusal !== undefined) return this.#actors.refuse(",
+    replace: `    const end = writer.length
+    if (refusal?.reason === "Throttled") this.#actors.execute(writer, target, command, position)
+    writer.truncate(end)
+    if (refusal !== undefined) return this.#actors.refuse(`,
     seed: 2,
     seedsMax: 100,
     rateLimited: true,

@@ -102,12 +102,11 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
     name: "skipped-but-executed",
     bug: "a skipped call keeps its changes",
     file: `${FOLDER}/batch-executor.ts`,
-    find: "        this.#actors.refuse(writer, refusal, target, command, position)\n",
-    replace: `        const end = writer.length
-        this.#actors.execute(writer, target, command, position)
-        writer.truncate(end)
-        this.#actors.refuse(writer, refusal, target, command, position)
-`,
+    find: "    if (refusal !== undefined) return this.#actors.refuse(",
+    replace: `    const end = writer.length
+    if (refusal !== undefined) this.#actors.execute(writer, target, command, position)
+    writer.truncate(end)
+    if (refusal !== undefined) return this.#actors.refuse(`,
     seed: 9,
     seedsMax: 100,
     stuckCalls: true,

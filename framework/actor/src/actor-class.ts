@@ -2,6 +2,7 @@ import { type Mode, type ValueClasses, LEGACY_FORM, type ValueForm } from "@lock
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { ContextParameterClassification } from "./context-usage.ts"
 import type { Migration } from "./migration.ts"
+import { SITE_RULES, type SiteRules } from "./user-code.ts"
 
 /** A class whose instances can be actors. Its constructor takes no arguments. */
 export type ActorClass<Instance extends object = object> = new () => Instance
@@ -29,12 +30,6 @@ export interface ActorDefinition {
   /** How long an actor lives after its last command. Undefined if it does not expire. */
   readonly expiresAfterMs: number | undefined
   /**
-   * Whether replicas may execute this class under the older execution rules (`LEGACY_SEMANTICS_VERSION`).
-   * False if the class uses an option that those rules do not know: `onError`, `idempotencyKeys`,
-   * `messaging` or `allow`.
-   */
-  readonly mayBeLegacy: boolean
-  /**
    * The state migrations, keyed by the version that each one upgrades from. The keys are consecutive and
    * ascending, starting at the oldest version that the class can read.
    */
@@ -42,7 +37,28 @@ export interface ActorDefinition {
   readonly members: ReadonlyMap<string, ActorMethod>
   /** Names of undecorated methods. Commands and queries may call them; clients may not. */
   readonly helpers: ReadonlySet<string>
+  /** Those options with a default that the class sets itself. They hold under all execution rules. */
+  readonly declared: Partial<Pick<ActorDefinition, "onError" | "idempotencyKeys">>
+  /** The form in which the fields are encoded. */
+  readonly form: ValueForm
+  /** The size of all arguments and events that one command may send. They are in memory twice when it ends. */
+  readonly sentBytesMax: number
+  /** Whether the idempotency keys that no longer fit into the actor's row move to its pages. If not, they are forgotten. */
+  readonly archivesKeys: boolean
+  /** Whether a query, or a command that was rolled back, leaves a new actor behind. */
+  readonly isCreatedByAnyCall: boolean
+  readonly siteRules: SiteRules
+  /** The version of the execution rules, if this is the class as an earlier version sees it. Only `earlier/` reads it. */
+  readonly earlierRules?: number
 }
+
+/** The parts of a definition that no class can choose. `earlier/defaults.ts` has their values for old log entries. */
+export const FIXED_OPTIONS = {
+  sentBytesMax: 64 * 1024 * 1024,
+  archivesKeys: true,
+  isCreatedByAnyCall: false,
+  siteRules: SITE_RULES,
+} as const satisfies Partial<ActorDefinition>
 
 /** A method decorated with `@Command()` or `@Query()`. */
 export interface ActorMethod {

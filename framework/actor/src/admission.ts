@@ -1,5 +1,4 @@
 import {
-  backloggedRefusalFor,
   type ByteReader,
   type ByteSlice,
   isStackOverflow,
@@ -8,14 +7,13 @@ import {
   type RateLimitShare,
   readerOf,
   type RefusalReason,
-  stuckRefusalFor,
-  throttledRefusalFor,
+  shouldCacheOutcomeForIdempotency,
+  throttledDetailOf,
   type ValueForm,
 } from "@lockstep/core"
 import { accessDenialReason, type CallerIdentityMode, callerNameOf, messageDenialReason } from "./access.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
-import { argumentCountProblem, readArguments } from "./argument-bytes.ts"
-import type { ExecutionRules } from "./execution-rules.ts"
+import { readArguments } from "./argument-bytes.ts"
 import {
   argumentsOf,
   callDigestOf,
@@ -37,11 +35,10 @@ import { isEqualData } from "./values.ts"
 // Replicas vote on the refusals in this file, and so on the order of its checks. Change either only with
 // `SEMANTICS_VERSION`.
 
-/** A method to call, and the execution rules that apply. */
+/** A method to call, and its class. */
 export interface CalledMethod {
   readonly definition: ActorDefinition
   readonly member: ActorMethod
-  readonly rules: ExecutionRules
 }
 
 /** The sender of a call, and the state that decides its admission. */
@@ -59,7 +56,7 @@ export interface CallOrigin {
 /** A call that has reached a partition, and the parts of that partition that may turn it away. */
 export interface ArrivingCall extends ActorCall, Pick<CallOrigin, "caller" | "message"> {
   /** Undefined if no class has the method. */
-  readonly rules: ExecutionRules | undefined
+  readonly definition: ActorDefinition | undefined
   /** Whether the actor is known to exist in the partition, which can save the check of its owner. */
   readonly isStored?: boolean
   /** Counts the call. Returns the caller's rate limit if the call exceeds it. */
@@ -75,7 +72,7 @@ export interface ActorKeys {
 }
 
 /** A call's decoded arguments, with its idempotency key if it has one. */
-type SentCall = Array<unknown> | IdempotentCall
+export type SentCall = Array<unknown> | IdempotentCall
 
 /** The reason why a call is not executed. */
 export class Refusal {
@@ -88,30 +85,9 @@ export class Refusal {
   }
 }
 
-/**
- * Makes the checks that precede all user code: the caller's rate limit, the actor's partition, and the gate. A refusal
- * must pass `Admission.answerRefused()`.
- */
-export function screenCall(call: ArrivingCall): Refusal | undefined {
-  const { caller, message, rules } = call
-  const exceeded = message === undefined ? call.throttle?.(caller) : undefined
-  // Only the actor's own partition knows its idempotency keys.
-  const mayRedirect =
-    message === undefined && (exceeded === undefined || rules?.answersEveryRepetition === true)
-  if (mayRedirect && call.ownership !== undefined && isMisplaced(call, call.ownership))
-    return new Refusal(...call.ownership.refusalFor(caller))
-  if (exceeded !== undefined) return new Refusal(...throttledRefusalFor(caller, exceeded))
-  const stuck = rules && call.gate?.admit(call.type, call.key, call.member)
-  if (stuck === undefined) return undefined
-  return message === undefined ? new Refusal(...stuckRefusalFor(caller, stuck)) : new Refusal("Stuck", stuck)
-}
-
 /** Whether a call names an actor of another partition. A listing of keys names none. */
-export function isMisplaced(
-  call: ActorCall & Pick<ArrivingCall, "rules" | "isStored">,
-  ownership: Ownership,
-): boolean {
-  if (call.rules !== undefined && call.member === KEYS_METHOD.name) return false
+export function isMisplaced(call: ActorCall & Pick<ArrivingCall, "isStored">, ownership: Ownership): boolean {
+  if (call.member === KEYS_METHOD.name) return false
   return (call.isStored !== true || ownership.storesForeignActors) && ownership.isForeign(call)
 }
 
@@ -125,7 +101,7 @@ interface AdmissionOptions {
 
 /**
  * The checks before a method runs, for every mode and for clients' calls and messages alike. An executor calls
- * `screenCall()` and `read()`, then loads the actor, and then calls `decide()`.
+ * `screen()` and `read()`, then loads the actor, and then calls `decide()`.
  *
  * A refusal says that nothing was executed, so the repetition of an executed command gets its stored outcome instead.
  * Only a call that is forbidden, unknown or in the wrong partition is refused without a look at its idempotency key.
@@ -135,12 +111,28 @@ export class Admission {
   readonly #site: SchemaSite
 
   constructor(options: AdmissionOptions) {
-    this.#site = new SchemaSite(options)
+    this.#site = new SchemaSite(options, (method, args) => this.argumentsProblemOf(method, args))
     this.#options = options
   }
 
   /**
-   * Returns the answer to a call that `screenCall()` has refused: an encoded outcome if its idempotency key has been
+   * Makes the checks that precede all user code: the actor's partition, the caller's rate limit, and the gate. A refusal
+   * must pass `answerRefused()`.
+   */
+  screen(call: ArrivingCall): Refusal | undefined {
+    const { definition, ownership } = call
+    const exceeded = call.message === undefined ? call.throttle?.(call.caller) : undefined
+    // Only the actor's own partition knows its idempotency keys.
+    const mayRedirect = call.message === undefined && (exceeded === undefined || definition !== undefined)
+    if (mayRedirect && ownership !== undefined && isMisplaced(call, ownership))
+      return new Refusal("Moved", ownership.movedDetail)
+    if (exceeded !== undefined) return new Refusal("Throttled", throttledDetailOf(exceeded))
+    const stuck = definition && call.gate?.admit(call.type, call.key, call.member)
+    return stuck === undefined ? undefined : new Refusal("Stuck", stuck)
+  }
+
+  /**
+   * Returns the answer to a call that `screen()` has refused: an encoded outcome if its idempotency key has been
    * used. Runs no user code, because no watchdog limits a refused call, and that code may be the reason of the refusal.
    */
   answerRefused(
@@ -150,8 +142,7 @@ export class Admission {
     origin: CallOrigin,
     keysOf: () => ActorKeys,
   ): Refusal | Uint8Array {
-    const mayRepeat =
-      method.rules.answersEveryRepetition && this.#options.supportsKeys && hasIdempotencyKey(args)
+    const mayRepeat = this.#options.supportsKeys && hasIdempotencyKey(args)
     if (!mayRepeat || refusal.reason === "Moved") return refusal
     const sent = this.read(method, readerOf(args), origin, NO_VALUES.wire)
     if (sent instanceof Refusal) return sent
@@ -164,11 +155,9 @@ export class Admission {
 
   /** Makes the checks that need no actor, and returns the decoded call. */
   read(method: CalledMethod, args: ByteReader, origin: CallOrigin, form?: ValueForm): SentCall | Refusal {
-    const { definition, member, rules } = method
+    const { definition, member } = method
     const { caller, message } = origin
     const { callers } = this.#options
-    const backlogged = rules.backlogRefusesRepetitions ? backlogRefusalOf(member, origin) : undefined
-    if (backlogged !== undefined) return backlogged
     const denied =
       message === undefined
         ? accessDenialReason(member, caller, callers)
@@ -176,9 +165,7 @@ export class Admission {
     if (denied !== undefined) return new Refusal("Forbidden", denied)
     const sent = readArguments(member, args, form)
     if (typeof sent === "string") return new Refusal("InvalidArgument", sent)
-    const miscount = rules.validatesArguments ? undefined : argumentCountProblem(member, argumentsOf(sent))
-    if (miscount !== undefined) return new Refusal("InvalidArgument", miscount)
-    if (Array.isArray(sent) || !rules.ownsKeys) return sent
+    if (Array.isArray(sent)) return sent
     return { ...sent, owner: idempotencyKeyOwnerOf(definition, callerNameOf(caller, callers)) }
   }
 
@@ -195,17 +182,16 @@ export class Admission {
   ): Refusal | Uint8Array | undefined {
     const isFrozen = actor instanceof FrozenActor
     const { supportsKeys } = this.#options
-    if (!Array.isArray(sent) && keys && supportsKeys && (!isFrozen || method.rules.answersEveryRepetition)) {
+    if (!Array.isArray(sent) && keys && supportsKeys) {
       const answers = answersIn(keys.answers)
       const outcome = answers?.outcomeOf(sent, keys.retention, (digest) =>
-        this.#addsOnlyDefaults(method, sent.args, digest),
+        this.addsOnlyDefaults(method, sent.args, digest),
       )
       if (outcome !== undefined) return outcome
-      if (!isFrozen && answers?.isFull(keys.retention) === true)
-        return new Refusal(...backloggedRefusalFor(origin.caller, KEYS_FULL))
+      if (!isFrozen && answers?.isFull(keys.retention) === true) return new Refusal("Backlogged", KEYS_FULL)
     }
     if (isFrozen) {
-      const isErased = method.rules.keepsValues && actor.error === undefined
+      const isErased = actor.error === undefined
       return new Refusal("StateUnsupported", isErased ? `${ERASED}: ${actor.reason}` : actor.reason)
     }
     if (!Array.isArray(sent) && !supportsKeys) return new Refusal("InvalidArgument", NO_KEYS)
@@ -216,7 +202,7 @@ export class Admission {
    * Whether `args` are those of the call with this digest, followed by default values. A caller fills those in, so its
    * repetition of a call changes when the method gains a parameter.
    */
-  #addsOnlyDefaults(method: CalledMethod, args: ReadonlyArray<unknown>, digest: string): boolean {
+  protected addsOnlyDefaults(method: CalledMethod, args: ReadonlyArray<unknown>, digest: string): boolean {
     const { member } = method
     const count = leadingCountOf(method, args, digest)
     const filled = args.slice(0, count)
@@ -229,13 +215,20 @@ export class Admission {
    * under earlier code: those of messages, timers and runs pass here too.
    */
   validate(method: CalledMethod, args: Array<unknown>): Refusal | undefined {
-    const { member, rules } = method
-    if (!rules.validatesArguments) return undefined
     const problem =
-      member.args === undefined
-        ? validateArgumentsAtReplica(member, args, rules)
+      method.member.args === undefined
+        ? this.argumentsProblemOf(method, args)
         : this.#site.validate(method, args)
     return problem === undefined ? undefined : new Refusal("InvalidArgument", problem)
+  }
+
+  protected argumentsProblemOf({ member }: CalledMethod, args: Array<unknown>): string | undefined {
+    return validateArgumentsAtReplica(member, args)
+  }
+
+  /** Whether the outcome of a command that has run is stored under its idempotency key. */
+  remembers(_method: CalledMethod, outcome: Uint8Array): boolean {
+    return shouldCacheOutcomeForIdempotency(outcome)
   }
 }
 
@@ -253,23 +246,19 @@ export function isKeptOverBacklog(
 }
 
 /** Returns the number of leading arguments that make up the call with this digest, or -1. */
-function leadingCountOf(
-  { member, rules }: CalledMethod,
-  args: ReadonlyArray<unknown>,
-  digest: string,
-): number {
-  if (!rules.repeatsWithDefaults || args.length > (member.args?.length ?? 0)) return -1
+function leadingCountOf({ member }: CalledMethod, args: ReadonlyArray<unknown>, digest: string): number {
+  if (args.length > (member.args?.length ?? 0)) return -1
   return args.findIndex((_, index) => callDigestOf(member, args.slice(0, index)) === digest)
 }
 
-function backlogRefusalOf(member: ActorMethod, origin: CallOrigin): Refusal | undefined {
+export function backlogRefusalOf(member: ActorMethod, origin: CallOrigin): Refusal | undefined {
   const { backlog } = origin
   if (backlog === undefined || member.kind !== "command") return undefined
   if (origin.message !== undefined) return new Refusal("Backlogged", backlog)
   // The I/O of an asynchronous command could not be rolled back, and starting a run cancels no timer.
   const mayCancel = !member.isAsynchronous && member.workflow === undefined
   if (mayCancel && (origin.recurringTimers?.length ?? 0) > 0) return undefined
-  return new Refusal(...backloggedRefusalFor(origin.caller, backlog))
+  return new Refusal("Backlogged", backlog)
 }
 
 /** The site of the schemas that are running. One instance serves all calls. */
@@ -279,13 +268,18 @@ class SchemaSite implements UserCodeSite {
   readonly isDeterministic: boolean
   #method: CalledMethod | undefined
   #problem: string | undefined
+  readonly #validate: (method: CalledMethod, args: Array<unknown>) => void
 
-  constructor({ guardsSchemas }: AdmissionOptions) {
+  constructor(
+    { guardsSchemas }: AdmissionOptions,
+    problemOf: (method: CalledMethod, args: Array<unknown>) => string | undefined,
+  ) {
+    this.#validate = (method, args) => void (this.#problem = problemOf(method, args))
     this.isDeterministic = guardsSchemas
   }
 
   get rules(): UserCodeSite["rules"] {
-    return this.#method?.rules
+    return this.#method?.definition.siteRules
   }
 
   get type(): string {
@@ -304,10 +298,6 @@ class SchemaSite implements UserCodeSite {
     if (UserCodeFailure.is(failure) && method.member.form.kind !== "legacy" && isStackOverflow(failure.error))
       return "a schema has overflowed the stack"
     return this.#problem
-  }
-
-  readonly #validate = ({ member, rules }: CalledMethod, args: Array<unknown>): void => {
-    this.#problem = validateArgumentsAtReplica(member, args, rules)
   }
 }
 

@@ -10,7 +10,13 @@ import {
   type ValueClasses,
   type ValueForm,
 } from "@lockstep/core"
-import type { ActorClass, ActorDefinition, ActorMethod, InheritableOption } from "./actor-class.ts"
+import {
+  type ActorClass,
+  type ActorDefinition,
+  type ActorMethod,
+  FIXED_OPTIONS,
+  type InheritableOption,
+} from "./actor-class.ts"
 import { type ClassMetadata, CLASS_METADATA_KEY, type ReplicatedOptions } from "./decorators.ts"
 import { classifyDeclaredParameter, sourceParametersOf } from "./context-parameter.ts"
 import { classifyContextParameter } from "./context-usage.ts"
@@ -98,10 +104,12 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     onError: options.onError ?? "keep",
     idempotencyKeys: options.idempotencyKeys ?? "per-caller",
     ...readMessaging(actorClass, options),
-    mayBeLegacy:
-      options.messaging !== true &&
-      (options.onError ?? options.idempotencyKeys) === undefined &&
-      [...members.values()].every((member) => (member.earlier ?? member).allow === undefined),
+    declared: {
+      ...(options.onError && { onError: options.onError }),
+      ...(options.idempotencyKeys && { idempotencyKeys: options.idempotencyKeys }),
+    },
+    form: values.wire,
+    ...FIXED_OPTIONS,
     members,
     helpers,
   })

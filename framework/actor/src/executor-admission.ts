@@ -1,11 +1,17 @@
-import { backloggedRefusalFor, ByteReader, type RefusalReason, sliceOf, Unsupported } from "@lockstep/core"
+import {
+  ByteReader,
+  isOutdatedClient,
+  OUTDATED_CLIENT,
+  type RefusalReason,
+  sliceOf,
+  Unsupported,
+} from "@lockstep/core"
 import { NO_ACTIONS } from "./action-context.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { ActorPages } from "./actor-pages.ts"
 import { StagedPages } from "./staged-pages.ts"
-import { type ActorKeys, isKeptOverBacklog, Refusal, screenCall } from "./admission.ts"
+import { type ActorKeys, isKeptOverBacklog, Refusal } from "./admission.ts"
 import type { ActorToExecute, CommandToExecute, ExecutionRequest } from "./execution.ts"
-import { CURRENT_RULES } from "./execution-rules.ts"
 import type { Job, JobActor } from "./executor-job.ts"
 import { argumentsOf, idempotencyKeyIn, type IdempotentCall } from "./idempotency.ts"
 import { answerKeysCall, KEYS_METHOD } from "./key-listing.ts"
@@ -47,37 +53,38 @@ export function admitCommand(job: Job, index: number, actor: JobActor): Admitted
   const target = execution.actors[command.actor] as ActorToExecute // the caller checked the index
   const { type, key } = target
   const { ownership, client: caller } = execution
-  const screened = screenCall({
+  if (message === undefined && isOutdatedClient(caller)) return refuse("InvalidArgument", OUTDATED_CLIENT)
+  const definition = options.definitions.get(type)
+  const screened = admission.screen({
     type,
     key,
     member: command.member,
     caller,
     message,
-    rules: CURRENT_RULES,
+    definition,
     isStored: loaded?.row !== undefined,
     // A command that runs again within its batch has been counted.
     throttle: index < job.next - 1 ? undefined : options.throttle,
     ownership,
     gate: actor._tag === "Quarantined" ? actor.gate : options.gate,
   })
-  const keysOf = (definition: ActorDefinition): ActorKeys => {
+  const keysOf = (keyed: ActorDefinition): ActorKeys => {
     const pages = loaded?.pages ?? new ActorPages(new StagedPages(job.pageSource), type, key)
     return {
       answers: loaded === undefined || loaded.instance instanceof FrozenActor ? target.row : loaded.answers,
-      retention: keyRetentionAt(options, execution, definition, pages),
+      retention: keyRetentionAt(options, execution, keyed, pages),
     }
   }
   if (screened !== undefined) {
-    const definition = options.definitions.get(type)
     const member = definition && findMethod(definition, command.member, message)
-    const method = definition && member && { definition, member, rules: CURRENT_RULES }
+    const method = definition && member && { definition, member }
     const [args, origin] = [sliceOf(command.args), { caller, message }]
     const answer =
       method && admission.answerRefused(screened, method, args, origin, () => keysOf(method.definition))
     return writeAnswer(job, index, loaded, answer ?? screened)
   }
-  if (loaded === undefined) return refuse("UnknownActor", `this group hosts no ${type}/${command.member}`)
-  const { definition } = loaded
+  if (loaded === undefined || definition === undefined)
+    return refuse("UnknownActor", `this group hosts no ${type}/${command.member}`)
   if (command.member === KEYS_METHOD.name && message === undefined && execution.keysOf) {
     const call = { args: new ByteReader(command.args), client: execution.client, callers, ownership }
     const page = answerKeysCall(definition, call, execution.keysOf(definition.type))
@@ -91,7 +98,7 @@ export function admitCommand(job: Job, index: number, actor: JobActor): Admitted
   }
   const member = findMethod(definition, command.member, message)
   if (member === undefined) return refuse("UnknownMethod", `this group hosts no ${type}/${command.member}`)
-  const method = { definition, member, rules: CURRENT_RULES }
+  const method = { definition, member }
   const backlog = execution.overloads?.get(definition.type)
   const recurringTimers = backlog === undefined ? undefined : execution.recurringTimersOf?.(loaded.target)
   const origin = { caller, message, backlog, recurringTimers }
@@ -116,9 +123,8 @@ function writeAnswer(
     outcomes.refused(answer.reason, answer.detail)
     return
   }
-  const { message, args } = execution.commands[index] as CommandToExecute // the caller checked the index
+  const { args } = execution.commands[index] as CommandToExecute // the caller checked the index
   outcomes.repeated(answer)
-  if (message === undefined) outcomes.downgradeLast()
   // The outcome of an earlier batch stands even if this one is undone.
   if (loaded?.isWritten !== true || !loaded.hasAnsweredInBatch(idempotencyKeyIn(args))) outcomes.keep(index)
 }
@@ -161,9 +167,9 @@ export function backlogRefusalAfter(
   execution: ExecutionRequest,
   target: ActorToExecute,
   actions: ReadonlyArray<Action>,
-): ReturnType<typeof backloggedRefusalFor> | undefined {
+): Refusal | undefined {
   const backlog = execution.overloads?.get(target.type)
   if (backlog === undefined || isKeptOverBacklog(actions, execution.recurringTimersOf?.(target)))
     return undefined
-  return backloggedRefusalFor(execution.client, backlog)
+  return new Refusal("Backlogged", backlog)
 }

@@ -47,24 +47,24 @@ export interface KeyRetention {
   readonly periodMs: number
   /** The policy for a full budget: evict the oldest key, or refuse the new one. */
   readonly whenFull: "evict" | "refuse"
-  /** False while a replica of Lockstep 0.2.0 may have to read the keys. An archive that exists is still used. */
+  /** See `ActorDefinition.archivesKeys`. An archive that exists is still used. */
   readonly mayBeginArchive: boolean
   readonly archiveBytesMax: number
   readonly pages: PageWriter
 }
 
 export function keyRetentionOf(
-  { idempotencyPeriodMs, mode }: ActorDefinition,
-  place: Pick<KeyRetention, "nowMs" | "pages" | "mayBeginArchive"> & { readonly hasDisk: boolean },
+  { idempotencyPeriodMs, mode, archivesKeys }: ActorDefinition,
+  place: Pick<KeyRetention, "nowMs" | "pages"> & { readonly hasDisk: boolean },
 ): KeyRetention {
-  const { nowMs, pages, mayBeginArchive, hasDisk } = place
+  const { nowMs, pages, hasDisk } = place
   const onDisk =
     idempotencyPeriodMs === undefined ? ARCHIVE_BYTES_MAX.byDefault : ARCHIVE_BYTES_MAX.withPeriod
   return {
     nowMs,
     periodMs: idempotencyPeriodMs ?? DEFAULT_PERIOD_MS,
     whenFull: idempotencyPeriodMs === undefined ? "evict" : "refuse",
-    mayBeginArchive,
+    mayBeginArchive: archivesKeys,
     archiveBytesMax: hasDisk && mode.storage !== "shards" ? onDisk : ARCHIVE_BYTES_MAX.inMemory,
     pages,
   }

@@ -1,6 +1,6 @@
 export { accessDenialReason, type CallerIdentityMode, messageDenialReason } from "./access.ts"
 export { type CommandScope, isDeleting } from "./action-context.ts"
-export type { ActorClass, ActorDefinition, ActorMethod } from "./actor-class.ts"
+export { type ActorClass, type ActorDefinition, type ActorMethod, FIXED_OPTIONS } from "./actor-class.ts"
 export type { ActorContext, Callee, MessageSender, ParametersWithoutContext } from "./actor-context.ts"
 export { ActorTable, type Salvage } from "./actor-table.ts"
 export type { ResolvedMethod } from "./call-runner.ts"
@@ -11,7 +11,6 @@ export type { ChangeTracker } from "./change-tracker.ts"
 export { type ActorCallTarget, type ActorClient, checkActorKey, createClientMethods } from "./client.ts"
 export type { Determinism } from "./call-runner.ts"
 export { COMMAND_CONTEXT_MEMBERS, withOwnMembers } from "./context-members.ts"
-export { methodUnder } from "./method-lookup.ts"
 export { sourceParametersOf } from "./context-parameter.ts"
 export { CommandContext, commandIdentityOf, type CommandPosition } from "./context.ts"
 export type { CrdtAdapter } from "./crdt-adapter.ts"
@@ -35,19 +34,11 @@ export { requiredFields } from "./added-fields.ts"
 export { DELETED_ROW, isDeletedRow, isTombstone, TombstoneIndex } from "./deletion.ts"
 export { type Dependency, dependency, type InjectionToken, provide, type Provider } from "./dependency.ts"
 export { type Duration, millisecondsOf } from "./duration.ts"
-export {
-  checkpointsEarlyUnder,
-  CURRENT_RULES,
-  valueFormOf,
-  holdsWhileMixedUnder,
-  sharesQuarantinesUnder,
-  splitsUnder,
-  votesOnStuckCalls,
-  type WorkflowRules,
-  workflowRulesOf,
-} from "./execution-rules.ts"
+export { classUnder, methodUnder } from "./earlier/class-view.ts"
+export { type ErasedActor, repairOrRescue } from "./earlier/erasure.ts"
+export { answersRefusedMessages, outcomeFilterOf } from "./earlier/outcome-filter.ts"
+export { rulesOfNewRun, type WorkflowRules, workflowRulesOf } from "./earlier/workflow-rules.ts"
 export type { ActorToExecute, ExecutionRequest, ExecutionResult } from "./execution.ts"
-export { type ErasedActor, repairOrRescue } from "./legacy-state.ts"
 export { Executor } from "./executor.ts"
 export { withoutFakeClock } from "./fake-clock.ts"
 export {
@@ -58,7 +49,7 @@ export {
   Nondeterminism,
 } from "./guard.ts"
 export { HttpRequest, type HttpRequestOptions, requestOptionsOf } from "./http-request.ts"
-export { type ArrivingCall, isMisplaced, screenCall } from "./admission.ts"
+export { type ArrivingCall, isMisplaced } from "./admission.ts"
 export { checkIdempotencyKey, hasIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
 export { Injector } from "./injector.ts"
 export type { UncaughtError } from "./invoker.ts"

@@ -28,7 +28,6 @@ import {
 import { ignoreRejection, isThenable } from "./promise.ts"
 import { callMethod } from "./rehydrate.ts"
 import type { ResidentActor } from "./resident-actor.ts"
-import { valueFormOf } from "./execution-rules.ts"
 import { actorFromFields } from "./row.ts"
 import { type Admission, type CalledMethod } from "./admission.ts"
 import {
@@ -63,7 +62,7 @@ export class ActorMethodInvoker {
   /** The objects behind the views that the running call may return. They are much faster to encode. */
   originals: ReadonlyMap<unknown, object> | undefined = undefined
   readonly #admission: Admission
-  readonly #context: CommandContext
+  protected readonly context: CommandContext
   readonly #site: MethodSite
   readonly #outer: ActorMethodInvoker | undefined
   #inner: ActorMethodInvoker | undefined
@@ -72,8 +71,8 @@ export class ActorMethodInvoker {
   constructor(admission: Admission, callers: CallerIdentityMode | undefined, outer?: ActorMethodInvoker) {
     this.#admission = admission
     this.#outer = outer
-    this.#context = new CommandContext(callers)
-    this.#site = new MethodSite(this.#context)
+    this.context = new CommandContext(callers)
+    this.#site = new MethodSite(this.context)
   }
 
   /** The invoker of the calls that this one's methods make in a transaction. Their caller is an actor. */
@@ -130,7 +129,7 @@ export class ActorMethodInvoker {
     { error, violation }: UserCodeFailure,
   ): void {
     // Only some replicas may have reached the violation before their stack was full.
-    if (violation === undefined || (method.rules.undoesOverflows && isStackOverflow(error)))
+    if (violation === undefined || isStackOverflow(error))
       return this.#writeError(writer, method, key, position, error)
     writeRefusedOutcome(writer, "Nondeterminism", violation.message)
     this.#reportError(method, key, position, violation)
@@ -143,25 +142,26 @@ export class ActorMethodInvoker {
     position: CommandPosition,
     error: unknown,
   ): void {
-    const { definition, member, rules } = method
     const refused = undoingReasonOf(error)
-    this.mustUndo = refused !== undefined || (rules.undoesOverflows && isStackOverflow(error))
+    this.mustUndo = refused !== undefined || isStackOverflow(error)
     if (refused !== undefined)
       return writeRefusedOutcome(writer, "StateUnsupported", undoneDetailOf({ message: refused }))
-    // Getters and proxies in an error are user code too. The error may be a constructor's, which has no context.
-    const site: UserCodeSite = {
-      kind: kindOfCall(member, position.message),
-      isDeterministic: rules.guardsResults,
-      rules,
-      type: definition.type,
-      key,
-      member: member.name,
-    }
+    const site = this.errorSiteOf(method, key, position)
     const thrown = this.mustUndo ? new RangeError() : error
-    const kind = runUserCode(site, () => writeOutcomeForError(writer, thrown, rules, member.form))
+    const kind = runUserCode(site, () => writeOutcomeForError(writer, thrown, method.member.form))
     if (kind === "uncaught") this.#reportError(method, key, position, error)
     else if (UserCodeFailure.is(kind) && isStackOverflow(kind.error))
       this.#writeError(writer, method, key, position, kind.error)
+  }
+
+  /** Getters and proxies in an error are user code too. The error may be a constructor's, which has no context. */
+  protected errorSiteOf(
+    { definition, member }: CalledMethod,
+    key: string,
+    position: CommandPosition,
+  ): UserCodeSite {
+    const [kind, { type, siteRules: rules }] = [kindOfCall(member, position.message), definition]
+    return { kind, isDeterministic: true, rules, type, key, member: member.name }
   }
 
   #reportError(method: CalledMethod, key: string, position: CommandPosition, error: unknown): void {
@@ -191,18 +191,38 @@ export class ActorMethodInvoker {
   ): void {
     const { member } = method
     this.pages?.bind(resident.actor)
-    this.#context.begin(position, resident, method)
-    if (needsContextArgument(member, args) || (!method.rules.validatesArguments && member.args !== undefined))
-      args.push(CommandContext.argumentOf(this.#context))
+    this.context.begin(position, resident, method)
+    this.passContext(method, args)
+    const ambient = this.ambientOf(method)
+    if (this.#site.ambient !== ambient) this.#site.ambient = ambient
     const value = runUserCode(this.#site, callMethod, member, resident.actor, args)
     if (mayRunCode(value))
       return this.#writeObject(writer, method, resident, position, this.originals?.get(value) ?? value)
-    this.#context.end()
-    this.actions = this.#context.takeActions()
+    this.context.end()
+    this.actions = this.context.takeActions()
     writeOutcomeForReturnValue(writer, isResultRead(position.message) ? value : undefined)
   }
 
-  /** Ends a call that has failed or returned an object. Getters and proxies in a result are user code too. */
+  protected passContext({ member }: CalledMethod, args: Array<unknown>): void {
+    if (needsContextArgument(member, args)) args.push(CommandContext.argumentOf(this.context))
+  }
+
+  /** Returns the sources of `Date` and `Math.random` for a method. */
+  protected ambientOf(_method: CalledMethod): Ambient | undefined {
+    return CommandContext.ambientOf(this.context)
+  }
+
+  /** Getters and proxies in a result are user code too. */
+  protected writeResult(
+    writer: ByteWriter,
+    _method: CalledMethod,
+    value: unknown,
+    form: ValueForm | undefined,
+  ): ReturnType<typeof writeResult> | UserCodeFailure {
+    return runUserCode(this.#site, writeResult, writer, value, form)
+  }
+
+  /** Ends a call that has failed or returned an object. */
   #writeObject(
     writer: ByteWriter,
     method: CalledMethod,
@@ -212,16 +232,10 @@ export class ActorMethodInvoker {
   ): void {
     const { member } = method
     const start = writer.length
-    const isGuarded = method.rules.guardsResults
-    if (!isGuarded) this.#context.end()
     const form = isResultRead(position.message) ? member.form : undefined
-    const outcome = UserCodeFailure.is(value)
-      ? value
-      : isGuarded
-        ? runUserCode(this.#site, writeResult, writer, value, form)
-        : tryWriteResult(writer, value, form)
-    if (isGuarded) this.#context.end()
-    this.actions = this.#context.takeActions()
+    const outcome = UserCodeFailure.is(value) ? value : this.writeResult(writer, method, value, form)
+    this.context.end()
+    this.actions = this.context.takeActions()
     if (outcome === "written") return
     writer.truncate(start)
     if (UserCodeFailure.is(outcome)) return this.writeFailure(writer, method, resident.key, position, outcome)
@@ -239,7 +253,11 @@ export class ActorMethodInvoker {
 }
 
 /** `form` is undefined if nobody reads the result. */
-function writeResult(writer: ByteWriter, value: unknown, form: ValueForm | undefined): "written" | "promise" {
+export function writeResult(
+  writer: ByteWriter,
+  value: unknown,
+  form: ValueForm | undefined,
+): "written" | "promise" {
   if (isThenable(value)) {
     ignoreRejection(value)
     return "promise"
@@ -248,33 +266,18 @@ function writeResult(writer: ByteWriter, value: unknown, form: ValueForm | undef
   return "written"
 }
 
-function tryWriteResult(
-  writer: ByteWriter,
-  value: unknown,
-  form: ValueForm | undefined,
-): "written" | "promise" | UserCodeFailure {
-  try {
-    return writeResult(writer, value, form)
-  } catch (error) {
-    return new UserCodeFailure(error, undefined)
-  }
-}
-
 /** The site of the method whose context is live. One instance serves all calls. */
 class MethodSite implements UserCodeSite {
   readonly isDeterministic = true
+  ambient: Ambient | undefined
   readonly #context: CommandContext
 
   constructor(context: CommandContext) {
     this.#context = context
   }
 
-  get ambient(): Ambient | undefined {
-    return CommandContext.ambientOf(this.#context)
-  }
-
   get rules(): UserCodeSite["rules"] {
-    return CommandContext.scopeOf(this.#context).rules
+    return CommandContext.scopeOf(this.#context).definition.siteRules
   }
 
   get values(): UserCodeSite["values"] {
@@ -309,7 +312,7 @@ const NONE: ReadonlyArray<never> = []
  * promise. The command's pending asynchronous code refers only to the old instance, and therefore cannot
  * change the actor's state later.
  */
-function detach({ definition, rules }: CalledMethod, resident: ResidentActor): void {
-  const copy = copyState(resident.actor, valueFormOf(definition, rules))
+function detach({ definition }: CalledMethod, resident: ResidentActor): void {
+  const copy = copyState(resident.actor, definition.form)
   if (!(copy instanceof Unsupported)) resident.actor = actorFromFields(definition, copy.fields)
 }

@@ -16,6 +16,7 @@ export function checkKeptState(
   marks: LargeFieldMarks,
   pages: ActorPages | undefined,
 ): Unsupported | "copy" | undefined {
+  if (definition.form.kind === "legacy") return undefined // only its checkpoints check a state
   if (Object.getPrototypeOf(actor) === prototype)
     return (
       (definition.hasTables && pages && checkTables(definition, actor, pages)) ||

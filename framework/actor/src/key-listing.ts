@@ -1,6 +1,5 @@
 import {
   type ByteReader,
-  clientReads,
   type Ownership,
   partitionOf,
   type RefusalReason,
@@ -61,20 +60,12 @@ export function answerKeysCall(
   if (denied !== undefined) return { reason: "Forbidden", detail: denied }
   const args = readArguments(KEYS_METHOD, call.args)
   const [cursor, partitions] = Array.isArray(args) ? args : []
-  const { ownership, client } = call
+  const { ownership } = call
   if (ownership?.hasSplit !== true) return pageOrRefusalAt(cursor, keysIn)
-  if (!clientReads(client, "Moved"))
-    return {
-      reason: "InvalidArgument",
-      detail:
-        "the group has split its partitions, so a caller needs Lockstep 0.2.0 or later to list its keys",
-    }
   const { partition, partitioning } = ownership
   // A listing under a lower count would miss the children. One under a higher count visits those of a coming split.
-  if (typeof partitions !== "number" || !(partitions > 0 && partitions % partitioning.partitions === 0)) {
-    const [reason, detail] = ownership.refusalFor(client)
-    return { reason, detail }
-  }
+  if (typeof partitions !== "number" || !(partitions > 0 && partitions % partitioning.partitions === 0))
+    return { reason: "Moved", detail: ownership.movedDetail }
   const isOwn = (key: string): boolean =>
     partitionOf({ type: definition.type, key }, { ...partitioning, partitions }) === partition
   return pageOrRefusalAt(cursor, (bucket) => {

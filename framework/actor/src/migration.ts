@@ -10,7 +10,7 @@ import {
 } from "@lockstep/core"
 import { findLostTable, findStrayTable, treesOf } from "./actor-pages.ts"
 import { determinismGuard } from "./guard.ts"
-import { constructActor, runUserCode, SITE_RULES_5, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
+import { constructActor, runUserCode, SITE_RULES, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
 
 // Replicas vote on the `MigrationFailed` reasons in this file. Change these texts only with
 // `SEMANTICS_VERSION`.
@@ -140,7 +140,7 @@ export function migrate(
     const site: UserCodeSite = {
       kind: "migration",
       isDeterministic: true,
-      rules: form.kind === "legacy" ? undefined : SITE_RULES_5,
+      rules: form.kind === "legacy" ? undefined : SITE_RULES,
       values: versions.values,
       type: versions.type,
       key: undefined,

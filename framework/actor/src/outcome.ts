@@ -10,7 +10,6 @@ import {
   markError,
   type ValueForm,
 } from "@lockstep/core"
-import { type ExecutionRules } from "./execution-rules.ts"
 import { rethrowOverflow } from "./values.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
@@ -62,7 +61,6 @@ export function writeOutcomeForReturnValue(writer: ByteWriter, value: unknown, f
 export function writeOutcomeForError(
   writer: ByteWriter,
   error: unknown,
-  rules?: Pick<ExecutionRules, "marksErrors">,
   form?: ValueForm,
 ): "refusal" | "uncaught" {
   const start = writer.length
@@ -73,8 +71,7 @@ export function writeOutcomeForError(
     const data = isMeant ? error.data : null
     writeThrownErrorOutcome(writer, code, data, form)
     // A command may pass on the exception of another that it has called.
-    if (rules?.marksErrors === true && (isMeant && !error.isException) === isException({ code, data }))
-      markError(writer, start)
+    if ((isMeant && !error.isException) === isException({ code, data })) markError(writer, start)
     writer.setLimit()
     return isMeant ? "refusal" : "uncaught"
   } catch (cause) {

@@ -1,4 +1,4 @@
-import { type ByteWriter, readerOf, writeRefusedOutcome, clientReads, makeOutcomeBare } from "@lockstep/core"
+import { type ByteWriter, readerOf, writeRefusedOutcome } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import { Admission, type CalledMethod, Refusal } from "./admission.ts"
 import type { ActorKeyAndArguments } from "./call.ts"
@@ -38,7 +38,6 @@ export class QueryRunner {
     at: QueryPosition,
     stored: object | undefined,
   ): boolean {
-    const start = writer.length
     const position = new UnloggedPosition(at)
     const args = this.#admission.read(target, readerOf(call), position)
     if (args instanceof Refusal) return refuse(writer, args)
@@ -51,7 +50,6 @@ export class QueryRunner {
       this.#invoker.run(writer, target, new ResidentActor(target.residents, call.key, view), args, position)
     }
     const ended = actor && tryReadOnly(target.definition, actor, read, VIEW_READS_MAX)
-    if (ended !== undefined && !clientReads(at.caller, "Values")) makeOutcomeBare(writer, start)
     return this.#invoker.takeUncaught().length === 0 && ended !== undefined && !position.needsEntry
   }
 }

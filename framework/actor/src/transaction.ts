@@ -2,7 +2,6 @@ import { isDeepStrictEqual } from "node:util"
 import {
   ACTOR_KEY_LENGTH_MAX,
   ActorError,
-  backloggedRefusalFor,
   type ByteSlice,
   ByteWriter,
   copyState,
@@ -17,7 +16,6 @@ import {
   ownWork,
   readerOf,
   requireFreeStack,
-  stuckRefusalFor,
   tagOf,
   Unsupported,
   writeRefusedOutcome,
@@ -56,7 +54,8 @@ export interface TransactionHost {
   readonly pages: PageRows
   /** Set if determinism is checked. A query that changes its actor is then refused. Otherwise the change is lost. */
   readonly beginCheck: CallRunner["beginCheck"] | undefined
-  find(type: string, member: string, message: ReceivedMessage): ResolvedMethod | string
+  /** Looks up a callee under the execution rules of its caller. */
+  find(caller: ResolvedMethod, call: NestedCall, message: ReceivedMessage): ResolvedMethod | string
   /** Returns undefined if the actor does not exist. Throws Malformed if its row is damaged. */
   peek(target: ResolvedMethod, key: string, position: CommandPosition): ActorDecodedFromRow | undefined
   /** Returns undefined if the constructor has failed, and has then written that as an outcome. */
@@ -279,9 +278,7 @@ class Transaction {
     const sender = { group: facts.groupOf(type), type, key: caller.key }
     const message = { id: `${idOf(outer)}/${number}`, sender, kind: "request", missed: 0 } as const
     const isHosted = facts.groupOf(call.definition.type) === sender.group
-    const target = isHosted
-      ? this.#host.find(call.definition.type, call.member.name, message)
-      : "UnknownActor"
+    const target = isHosted ? this.#host.find(caller.target, call, message) : "UnknownActor"
     if (typeof target === "string")
       return encodeRefusedOutcome(
         "InvalidArgument",
@@ -325,19 +322,18 @@ class Transaction {
 
   /** Makes the checks that only a nested call needs, and those that a partition makes for an arriving one. */
   #screen(caller: Frame, target: ResolvedMethod, key: string): Refusal | undefined {
-    const [{ definition, member }, { caller: client, message }] = [target, this.#position]
+    const [{ definition, member }, { message }] = [target, this.#position]
     const problem =
       this.#calls > CALLS_MAX
         ? `a transaction can make ${CALLS_MAX} calls. Divide the work among several commands`
         : problemOf(caller, target, key)
     if (problem !== undefined) return new Refusal("InvalidArgument", problem)
     const stuck = this.#facts.quarantineOf({ type: definition.type, key, member: member.name })
-    if (stuck !== undefined)
-      return message ? new Refusal("Stuck", stuck) : new Refusal(...stuckRefusalFor(client, stuck))
+    if (stuck !== undefined) return new Refusal("Stuck", stuck)
     // Handlers run in spite of a backlog, because they drain it.
     const isTurnedAway = message === undefined && member.kind === "command"
     const backlog = isTurnedAway ? this.#facts.overloadOf(definition) : undefined
-    return backlog === undefined ? undefined : new Refusal(...backloggedRefusalFor(client, backlog))
+    return backlog === undefined ? undefined : new Refusal("Backlogged", backlog)
   }
 
   #admitAndInvoke(

@@ -36,7 +36,7 @@ export interface SiteRules {
   readonly comparesErrorCodes: boolean
 }
 
-export const SITE_RULES_5: SiteRules = { guardsTemporal: true, comparesErrorCodes: true }
+export const SITE_RULES: SiteRules = { guardsTemporal: true, comparesErrorCodes: true }
 
 /**
  * Calls `code` with the given arguments. This is the only way into user code, in every mode. Returns a

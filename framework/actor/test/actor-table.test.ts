@@ -140,7 +140,12 @@ describe.each(["guarded", "checked"] as const)("in %s mode, a command", (determi
   ])(
     "that throws any other value (%s) reports its name, and is logged once for the operator",
     (how, code) => {
-      expect(stage.call(Account, "misbehave", how)).toEqual({ _tag: "Threw", code, data: null })
+      expect(stage.call(Account, "misbehave", how)).toEqual({
+        _tag: "Threw",
+        code,
+        data: null,
+        ...(code === "Overdrawn" && { isException: true }),
+      })
       expect(stage.actors.takeUncaught()).toMatchObject([{ target: "bank/Account/misbehave", seq: 1 }])
       expect(stage.actors.takeUncaught()).toEqual([])
       expect(stage.call(Account, "deposit", 0)).toEqual(returned(100))

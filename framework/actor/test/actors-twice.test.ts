@@ -152,7 +152,7 @@ describe("a command that runs twice", () => {
     const stage = careless()
     const { digest } = stage
     const detail: unknown = expect.stringContaining(said)
-    expect(stage.call(Careless, member, ...args)).toEqual({ _tag: "Refused", reason, detail })
+    expect(stage.call(Careless, member, ...args)).toEqual({ _tag: "Refused", reason, detail, isUndone: true })
     expect(stage.digest).toBe(digest)
     expect(stage.call(Careless, "look")).toEqual(returned([8, [5, 3], new Map([["z", 0]])]))
   })
@@ -290,7 +290,12 @@ describe("a constructor", () => {
       }
       const stage = new Stage(determinism, Fragile)
       elsewhere.count = 1
-      expect(stage.call(Fragile, "call")).toEqual({ _tag: "Threw", code: "RangeError", data: null })
+      expect(stage.call(Fragile, "call")).toEqual({
+        _tag: "Threw",
+        code: "RangeError",
+        data: null,
+        isUndone: true,
+      })
       expect(stage.actors.takeUncaught()).toHaveLength(1)
       expect(stage.actors.size).toBe(0)
     },

@@ -129,7 +129,7 @@ describe("the executor", () => {
     const actors = [{ type: "Notes", key: "a", id: "a", row }]
     const commands = calls.map(([member, args]) => ({ actor: 0, member, args, trace: undefined }))
     executor.run(
-      { token: 0, client: "c_1", session: 1, number: 0, room: 1024, kind: "command", actors, commands },
+      { token: 0, client: "crqhmv_1", session: 1, number: 0, room: 1024, kind: "command", actors, commands },
       ({ outcomes, rows }) => (result = { outcomes: decodeOutcomes(outcomes, calls.length), row: rows[0] }),
     )
     return result

@@ -27,7 +27,15 @@ it.each([
   })
   const add = { actor: 0, member: "add", args: encode([]), trace: undefined }
   const actors = [{ id: "a", type: "Counter", key: "a", row: undefined }]
-  const batch = { token: 1, client: "c", session: 1, number: 0, room: 1000, actors, commands: [add, add] }
+  const batch = {
+    token: 1,
+    client: "crqhmv_1",
+    session: 1,
+    number: 0,
+    room: 1000,
+    actors,
+    commands: [add, add],
+  }
   const { outcomes } = await new Promise<ExecutionResult>((done) =>
     executor.run({ ...batch, kind: "command" }, done, () => isWanted),
   )

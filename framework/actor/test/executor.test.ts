@@ -113,7 +113,7 @@ function stage() {
     token++
     const execution: ExecutionRequest = {
       token,
-      client: "c",
+      client: "crqhmv_1",
       session: 1,
       number: 10 * token,
       actors: [{ type: "Shelf", key: "a", id: "Shelf a", row }],
@@ -133,7 +133,7 @@ describe("a command executed by a single replica", () => {
   it("may be asynchronous, and sees its id and the local time", async () => {
     const { run } = stage()
     expect(await run("put", ["apple"])).toEqual({
-      outcome: { _tag: "Returned", value: "c/1/10 at 5" },
+      outcome: { _tag: "Returned", value: "crqhmv_1/1/10 at 5" },
       isChanged: true,
     })
     expect(await run("count", [], "query")).toEqual({
@@ -222,7 +222,16 @@ describe("a command executed by a single replica", () => {
     ]
     const { outcomes, rows } = await new Promise<ExecutionResult>((resolve) =>
       executor.run(
-        { token: 1, client: "c", session: 1, number: 0, actors, commands, room: ROOM, kind: "command" },
+        {
+          token: 1,
+          client: "crqhmv_1",
+          session: 1,
+          number: 0,
+          actors,
+          commands,
+          room: ROOM,
+          kind: "command",
+        },
         resolve,
       ),
     )
@@ -248,7 +257,7 @@ describe("a command executed by a single replica", () => {
       new Promise<ExecutionResult>((resolve) => {
         const actors = [{ type: "Shelf", key: "a", id: "a", row }]
         executor.run(
-          { token: 1, client: "c", session: 1, number, actors, commands, room: ROOM, kind: "command" },
+          { token: 1, client: "crqhmv_1", session: 1, number, actors, commands, room: ROOM, kind: "command" },
           resolve,
         )
       })
@@ -274,8 +283,8 @@ describe("a command executed by a single replica", () => {
           ({ outcomes }) => resolve(decodeOutcomes(outcomes, 1)[0]),
         )
       })
-    expect(await idFor("c", "one")).toEqual(await idFor("d", "one"))
-    expect(await idFor("c", "one")).not.toEqual(await idFor("c", "two"))
+    expect(await idFor("crqhmv", "one")).toEqual(await idFor("drqhmv", "one"))
+    expect(await idFor("crqhmv", "one")).not.toEqual(await idFor("crqhmv", "two"))
   })
 
   it("keeps its outcomes separate from those of concurrent batches", async () => {
@@ -285,7 +294,7 @@ describe("a command executed by a single replica", () => {
         executor.run(
           {
             token: 1,
-            client: "c",
+            client: "crqhmv_1",
             session: 1,
             number: 0,
             actors: [{ type: "Shelf", key, id: key, row: undefined }],
@@ -320,7 +329,7 @@ describe("a command executed by a single replica", () => {
     const run = (room: number) =>
       new Promise<ExecutionResult>((resolve) =>
         executor.run(
-          { token: 1, client: "c", session: 1, number: 0, actors, commands, room, kind: "command" },
+          { token: 1, client: "crqhmv_1", session: 1, number: 0, actors, commands, room, kind: "command" },
           resolve,
         ),
       )
@@ -337,7 +346,7 @@ describe("a command executed by a single replica", () => {
     const actors = [{ type: "Shelf", key: "a", id: "Shelf a", row: undefined }]
     const commands = [{ actor: 0, member: "take", args: encode([]), trace: undefined }]
     executor.run(
-      { token: 1, client: "c", session: 1, number: 0, actors, commands, room: ROOM, kind: "command" },
+      { token: 1, client: "crqhmv_1", session: 1, number: 0, actors, commands, room: ROOM, kind: "command" },
       () => (isDone = true),
     )
     expect(isDone).toBe(true)
@@ -376,7 +385,7 @@ describe("an executor with a CRDT adapter", () => {
     })
     const actors = [actor]
     const commands = [{ actor: 0, member, args: encode(args), trace: undefined }]
-    const of = { token: 1, client: "c", session: 1, number: 1, room: ROOM, kind }
+    const of = { token: 1, client: "crqhmv_1", session: 1, number: 1, room: ROOM, kind }
     return new Promise<ExecutionResult>((resolve) => executor.run({ ...of, actors, commands }, resolve))
   }
 
@@ -420,7 +429,14 @@ describe("a method's first stack overflow costs only its own call", () => {
         }
       })
       const actors = [{ type: "Shelf", key: "a", id: "a", row }]
-      const batch = { token: 1, client: "c_1", session: 1, number: 1, room: ROOM, kind: "command" } as const
+      const batch = {
+        token: 1,
+        client: "crqhmv_1",
+        session: 1,
+        number: 1,
+        room: ROOM,
+        kind: "command",
+      } as const
       return new Promise<ExecutionResult>((resolve) => executor.run({ ...batch, actors, commands }, resolve))
     }
     const { outcomes, rows } = await run(members)

@@ -1,6 +1,14 @@
 import { expect, it } from "vitest"
-import { CURRENT_RULES, executionRulesOf } from "../src/execution-rules.ts"
-import { Command, defineActor, encodeArguments, HttpRequest, Query, Replicated } from "../src/index.ts"
+import { ReplayingAdmission } from "../src/earlier/admission.ts"
+import {
+  classUnder,
+  Command,
+  defineActor,
+  encodeArguments,
+  HttpRequest,
+  Query,
+  Replicated,
+} from "../src/index.ts"
 import { schemaWarnings, validateArgumentsAtReplica } from "../src/validation/enforcement.ts"
 
 const schema = HttpRequest.schema({ body: "bytes", headers: ["x-signature"] })
@@ -37,17 +45,16 @@ it("a client sends only the chosen headers", async () => {
 
 it("replicas check a request from any client", () => {
   const args = [{ body: new Uint8Array([97]), headers: { cookie: "secret" } }]
-  expect(validateArgumentsAtReplica(member, args, CURRENT_RULES)).toBeUndefined()
+  expect(validateArgumentsAtReplica(member, args)).toBeUndefined()
   expect(args).toStrictEqual([new HttpRequest({ body: "a" })])
-  expect(validateArgumentsAtReplica(member, [{ body: 1 }], CURRENT_RULES)).toBe(
-    "argument 1: body: expected bytes",
-  )
+  expect(validateArgumentsAtReplica(member, [{ body: 1 }])).toBe("argument 1: body: expected bytes")
   expect(schemaWarnings(definition)).toEqual([])
 })
 
 it("the refusal of a call by name lists the issues, but keeps its text under earlier rules", () => {
+  const admission = new ReplayingAdmission({ callers: undefined, guardsSchemas: true, supportsKeys: true })
   const refusalUnder = (version: number) =>
-    validateArgumentsAtReplica(member, [{ body: 1 }, [0]], executionRulesOf(version, definition, undefined))
+    admission.validate({ definition: classUnder(version, definition), member }, [{ body: 1 }, [0]])?.detail
   expect([3, 4].map(refusalUnder)).toEqual([
     "argument 1 does not match its schema",
     "argument 1 does not match its schema: body: expected bytes",

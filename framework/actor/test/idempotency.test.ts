@@ -143,7 +143,7 @@ function executed(actorClass: new () => object = accountOf(once), first?: Uint8A
         executor.run(
           {
             token: 0,
-            client: "client",
+            client: "crqhmv_1",
             session: 1,
             number: 1,
             actors: [{ type: "Account", key: "ann", id: "ann", row }],
@@ -170,15 +170,14 @@ function executed(actorClass: new () => object = accountOf(once), first?: Uint8A
   }
 }
 
-it.each([false, true])(
-  "stores the mark of an ActorError unless a replica is too old for it: %s",
-  async (isMixed) => {
-    const ann = executed(undefined, undefined, { client: "memory", storesUnmarkedErrors: isMixed })
-    const threw = { _tag: "Threw", code: "CardError", data: null }
-    expect(await ann.send("order-17", "decline")).toEqual({ ...threw, isException: false })
-    expect(await ann.send("order-17", "decline")).toEqual(isMixed ? threw : { ...threw, isException: false })
-  },
-)
+it("stores the mark of an ActorError", async () => {
+  const ann = executed()
+  const threw = { _tag: "Threw", code: "CardError", data: null, isException: false }
+  expect([await ann.send("order-17", "decline"), await ann.send("order-17", "decline")]).toEqual([
+    threw,
+    threw,
+  ])
+})
 
 describe.each<[string, () => Bench]>([
   ["all replicas execute", () => voted("guarded")],

@@ -89,7 +89,7 @@ function filledAtPrimary(
     const kind: ExecutionRequest["kind"] = /fill|pop|clear/.test(member) ? "command" : "query"
     let outcome: Outcome | undefined
     executor.run(
-      { token: 1, client: "c", session: 1, number: 1, actors, commands, room: 1024, kind },
+      { token: 1, client: "crqhmv_1", session: 1, number: 1, actors, commands, room: 1024, kind },
       (executed) => {
         row = executed.rows[0] ?? row
         ;[outcome] = decodeOutcomes(executed.outcomes, 1)

@@ -49,7 +49,7 @@ class Account {
 }
 
 const definitions = defineActors([Account])
-const [OPERATOR, SHOP] = ["_operator--rqh_0", "shop--rqh_0"]
+const [OPERATOR, SHOP] = ["_operator--rqhmv_0", "shop--rqhmv_0"]
 const name = { type: "Account", key: "ada" }
 
 /** Hosts one actor, which starts from `row`. The result returns a call's encoded outcome. */

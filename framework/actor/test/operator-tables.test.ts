@@ -49,9 +49,9 @@ function entries(values: ReadonlyArray<unknown>, how: EntriesCall[3], table = "l
 
 /** Returns the result, or the detail of the refusal. */
 function operate(stage: PagedStage, call: OperatorCall): unknown {
-  stage.client = "_operator--rqh_0"
+  stage.client = "_operator--rqhmv_0"
   const outcome = stage.call(STATE_METHOD.name, ...call)
-  stage.client = "shop--rqh_0"
+  stage.client = "shop--rqhmv_0"
   return outcome._tag === "Refused" ? outcome.detail : Reflect.get(outcome, "value")
 }
 

@@ -42,7 +42,7 @@ it("work that outlives an asynchronous command does not change the actor", async
       const actors = [{ type: "Trip", key: "k", id: "k", row }]
       const commands = [{ actor: 0, member, args: encode(args), trace: undefined }]
       executor.run(
-        { token: 1, client: "c", session: 1, number: 1, actors, commands, room: 1000, kind },
+        { token: 1, client: "crqhmv_1", session: 1, number: 1, actors, commands, room: 1000, kind },
         (done: ExecutionResult) => {
           row = done.rows[0] ?? row
           resolve(decodeOutcomes(done.outcomes, 1)[0])

@@ -93,7 +93,7 @@ describe("an argument whose schema builds a class instance", () => {
     })
     const execution: ExecutionRequest = {
       token: 1,
-      client: "client",
+      client: "crqhmv_1",
       session: 1,
       number: 1,
       actors: [{ type: "Shop", key: "alice", id: "1", row: undefined }],

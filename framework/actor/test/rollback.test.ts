@@ -71,12 +71,13 @@ describe("rollback", () => {
     },
   )
 
-  it("uses outcome format 2 only for clients that support it, also for a stored idempotent outcome", () => {
+  it("replays outcome format 2 only for clients that support it, also for a stored idempotent outcome", () => {
     const stage = new Stage("guarded", Atomic)
     const calls = () => [
       stage.send(Atomic, "a", "add", encode({ args: [0], key: "k" })),
       stage.call(Atomic, "secret"),
     ]
+    stage.semantics = 5
     stage.client = "c1_0"
     expect(calls()).toMatchObject([{ code: "Zero", isUndone: true }, { reason: "Forbidden" }])
     stage.client = "c1-0"

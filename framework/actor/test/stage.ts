@@ -8,6 +8,7 @@ import {
   defineActor,
   defineActors,
   type Determinism,
+  outcomeFilterOf,
 } from "@lockstep/actor"
 import {
   ByteWriter,
@@ -94,6 +95,8 @@ export class Stage {
       ...this.position,
     }
     this.actions = this.actors.execute(writer, target, { key, ...sliceOf(args) }, position)
+    if (position.message === undefined)
+      outcomeFilterOf(this.semantics ?? Infinity, position.caller)?.(writer, 0, target)
     const [outcome] = decodeOutcomes(writer.take(), 1)
     if (outcome === undefined) throw new Error("no outcome was written")
     return outcome

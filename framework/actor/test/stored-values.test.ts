@@ -108,7 +108,7 @@ function primary(actorClass: ActorClass) {
     executor.run(
       {
         token: 1,
-        client: "c",
+        client: "crqhmv_1",
         session: 1,
         number: 1,
         actors,
@@ -251,7 +251,6 @@ describe("a primary", () => {
     const outcomes = primary(Account).batch(["deposit", [1]], ["store", ["an error", 0]], ["deposit", [1]])
     expect(outcomes).toMatchObject([{ value: 1 }, UNDONE, { value: 2 }])
   })
-
 })
 
 describe("a value class", () => {

@@ -312,7 +312,6 @@ describe("a primary", () => {
     ])
   })
 
-
   it("lets an asynchronous command use its table across waits, and reports damage that it meets", async () => {
     const stage = new PrimaryStage(Book)
     stage.value("fill", 0, 200, 100)

@@ -18,7 +18,6 @@ import {
   decodeOutcomes,
   encode,
   GroupName,
-  hasWireTags,
   NO_VALUES,
   OpaqueValue,
   sliceOf,
@@ -175,14 +174,14 @@ describe("a call", () => {
   })
 })
 
-describe("an earlier client gets sorted, bare data", () => {
+describe("a replay under rules 5 gives an earlier client sorted, bare data", () => {
   const [sent, bare] = [
     { z: new Set([LINK, "a:b"]), a: Buffer.of(1) },
     { a: Uint8Array.of(1), z: new Set(["a:b"]) },
   ]
 
   it("in results, errors and repeated outcomes", () => {
-    const [stage, keyed] = [stageOf(), wire({ args: [sent], key: "k" })]
+    const [stage, keyed] = [stageOf(5), wire({ args: [sent], key: "k" })]
     stage.send(Linked, "a", "echo", keyed)
     stage.client = OLD
     expect(wire(stage.send(Linked, "a", "echo", keyed))).toEqual(wire(returned([1, bare])))
@@ -191,18 +190,15 @@ describe("an earlier client gets sorted, bare data", () => {
       wire({ _tag: "Threw", code: "No", data: bare }),
     )
   })
+})
 
-  it.each([NEW, OLD])("in eventual reads and from a primary, judged by the id %s", async (client) => {
-    const [{ actors }, writer] = [stageOf(), new ByteWriter()]
-    const target = actors.find("Linked", "look")
-    if (typeof target === "string") throw new Error(target)
-    expect(actors.query(writer, target, { key: "a", ...sliceOf(wire([UNSORTED])) }, positionOf(client))).toBe(
-      true,
-    )
-    script = () => UNSORTED
-    for (const outcome of [writer.view(), (await runAtPrimary(client)).outcomes])
-      expect(hasWireTags(outcome)).toBe(client === NEW)
-  })
+it("a replica that executes alone refuses an earlier client, and changes nothing", async () => {
+  script = () => expect.unreachable()
+  const { outcomes, rows } = await runAtPrimary(OLD)
+  expect(decodeOutcomes(outcomes, 1)).toMatchObject([
+    { reason: "InvalidArgument", detail: expect.stringContaining("Upgrade the caller") },
+  ])
+  expect(rows.filter(Boolean)).toEqual([])
 })
 
 describe("messages and events", () => {
@@ -218,7 +214,6 @@ describe("messages and events", () => {
     expect(run(Linked).tags).toEqual(["details", "none", "details", "details"])
     expect(run(Plain, 4).tags).toEqual(["none", "none", "none", "none"])
   })
-
 })
 
 describe("a stack overflow undoes its call", () => {

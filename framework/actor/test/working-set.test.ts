@@ -65,7 +65,14 @@ async function runBatch(member: string, options?: { readonly isHeapCrowded: () =
   const executor = new Executor({ ...machine, definitions, ...options })
   const actors = keysOf(100).map((key) => ({ type: "Tally", key, id: key, row: undefined }))
   const commands = actors.map((_, actor) => ({ actor, member, args: encode([]), trace: undefined }))
-  const batch = { token: 1, client: "c", session: 1, number: 1, room: 10_000, kind: "command" } as const
+  const batch = {
+    token: 1,
+    client: "crqhmv_1",
+    session: 1,
+    number: 1,
+    room: 10_000,
+    kind: "command",
+  } as const
   const { outcomes, rows } = await new Promise<ExecutionResult>((resolve) =>
     executor.run({ ...batch, actors, commands }, resolve),
   )

@@ -145,7 +145,7 @@ it("a signed group serves events only to an allowed caller under its own name", 
   for (const [subscription, connection] of [other, own].entries()) {
     const identity = logIdentityOf(group, 0)
     const poll = {
-      client: ClientId("shop--x"),
+      client: ClientId("shop--rqhmv"),
       subscription,
       logId: identity.logId,
       type: "Diary",

@@ -37,15 +37,27 @@ const identities = new WeakMap<Build, string>()
  * it together with other classes or execution rules.
  */
 export function buildIdentityOf(build: Build): string {
-  const { digest, code, classes } = build
+  const { digest, code, classes, parts } = build
   const identity =
-    identities.get(build) ?? JSON.stringify([digest, code, semanticsVersionOf(build), ...classes])
+    identities.get(build) ??
+    JSON.stringify([digest, code, semanticsVersionOf(build), parts.get(EARLIER_CODE_PART), ...classes])
   identities.set(build, identity)
   return identity
 }
 
 export function isSameBuild(a: Build | undefined, b: Build | undefined): boolean {
   return a !== undefined && b !== undefined && buildIdentityOf(a) === buildIdentityOf(b)
+}
+
+/** The part of a build that lists, separated by spaces, the `code` that its classes had in earlier versions of Lockstep. */
+export const EARLIER_CODE_PART = "earlier code"
+
+/**
+ * Whether `next` has the same classes as `before`, and a later version of Lockstep. Its replicas then repeat the
+ * results of `before`, because they execute each entry under the rules that the log names.
+ */
+export function repeatsBuild(next: Build, before: Build): boolean {
+  return next.parts.get(EARLIER_CODE_PART)?.split(" ").includes(before.code) === true
 }
 
 /** Maximum number of classes, fields or parts in a build. */
@@ -111,7 +123,7 @@ export function describeBuildDifferences(from: Build, to: Build): ReadonlyArray<
   const names = new Set([...from.parts.keys(), ...to.parts.keys()])
   return [...names].flatMap((name) => {
     const [before, after] = [from.parts.get(name), to.parts.get(name)]
-    if (before === after) return []
+    if (before === after || name === EARLIER_CODE_PART) return []
     if (before === undefined) return `${name} was added`
     if (after === undefined) return `${name} was removed`
     // Digests mean nothing to a reader, so show only the name.
@@ -121,10 +133,10 @@ export function describeBuildDifferences(from: Build, to: Build): ReadonlyArray<
 
 /**
  * The current version of the rules by which a state machine replica turns log entries into outcomes and
- * state. The version is part of every build's identity. `execution-rules.ts` in the actor package lists the
- * differences between versions.
+ * state. The version is part of every build's identity. Only the folders named `earlier/` know how the
+ * versions differ.
  */
-export const SEMANTICS_VERSION = 5
+export const SEMANTICS_VERSION = 6
 
 /**
  * The version of the execution rules that replicas use for a log that does not record a version. Logs written

@@ -1,7 +1,5 @@
 import { asBuffer, ByteReader, ByteWriter, Malformed } from "./bytes.ts"
 import { type CanonicalValue, decodeFrom, encodeInto, Unsupported, bareFormOf } from "./canonical.ts"
-import { clientReads } from "./client-capabilities.ts"
-import { ValueTag } from "./canonical/format.ts"
 import type { ValueForm } from "./canonical/value-class.ts"
 import { wireTagsIn } from "./canonical/wire-tags.ts"
 
@@ -70,7 +68,7 @@ export function isDefect(reason: string): boolean {
 
 /**
  * Whether a thrown error is an exception, and not an ActorError. An outcome has a mark exactly if the default for
- * its code and data would be wrong. Earlier versions of Lockstep know only that default.
+ * its code and data would be wrong.
  */
 export function isException(error: {
   readonly code: string
@@ -91,7 +89,7 @@ export function withErrorMark(bytes: Uint8Array): Uint8Array {
   return bytes[at] === Kind.Threw ? bytes.with(at, Kind.Marked) : bytes
 }
 
-/** Returns an outcome without the mark of `markError`, which earlier versions of Lockstep cannot read. */
+/** Returns an outcome without the mark of `markError`. */
 export function withoutErrorMark(bytes: Uint8Array): Uint8Array {
   const at = bytes[0] === Kind.Undone ? 1 : 0
   return bytes[at] === Kind.Marked ? bytes.with(at, Kind.Threw) : bytes
@@ -138,17 +136,6 @@ export function writeRefusedOutcome(writer: ByteWriter, reason: RefusalReason, d
   writer.byte(Kind.Refused)
   writer.byte(REFUSALS.indexOf(reason))
   writer.string(detail.toWellFormed())
-}
-
-/**
- * Returns the refusal of a call that is skipped or in quarantine. A client of an earlier version of Lockstep gets
- * `InvalidArgument`, which also tells it that nothing was executed.
- */
-export function stuckRefusalFor(
-  client: string,
-  detail: string,
-): readonly [reason: RefusalReason, detail: string] {
-  return [clientReads(client, "Stuck") ? "Stuck" : "InvalidArgument", detail]
 }
 
 export function encodeRefusedOutcome(reason: RefusalReason, detail: string): Buffer {
@@ -230,42 +217,6 @@ export function markOutcomeRolledBack(writer: ByteWriter, start: number): void {
   const failure = cut(writer, start)
   writer.byte(Kind.Undone)
   writer.raw(failure)
-}
-
-/**
- * Converts the outcome that was last written to `writer`, at offset `start`, into a format that `client` can
- * read.
- *
- * The function removes the wire form and the mark of `markError` unless the client reads them. It changes nothing else for a
- * client that supports outcome format 2. An older client reads only format 1. For such a
- * client, the function removes the marker that says a failed command was rolled back, and replaces a
- * `Forbidden` refusal with `InvalidArgument`.
- */
-export function downgradeOutcomeForOldClient(
-  writer: ByteWriter,
-  start: number,
-  client: string | undefined,
-): void {
-  const isReturned = writer.at(start) === Kind.Returned
-  if (isReturned && writer.at(start + 1) < ValueTag.Array) return
-  if (!clientReads(client ?? "", "Values")) makeOutcomeBare(writer, start)
-  if (isReturned) return
-  const kindAt = writer.at(start) === Kind.Undone ? start + 1 : start
-  if (writer.at(kindAt) === Kind.Marked && !clientReads(client ?? "", "MarkedErrors"))
-    writer.view()[kindAt] = Kind.Threw
-  if (client !== undefined && clientReads(client, "DetailedOutcomes")) return
-  if (writer.at(start) === Kind.Undone) writer.raw(cut(writer, start).subarray(1))
-  if (writer.at(start) === Kind.Refused && REFUSALS[writer.at(start + 1)] === "Forbidden")
-    writer.view()[start + 1] = REFUSALS.indexOf("InvalidArgument")
-}
-
-/** Converts the last outcome in `writer`, which begins at `start`, to the bare form. */
-export function makeOutcomeBare(writer: ByteWriter, start: number): void {
-  const outcome = writer.view().subarray(start)
-  const bare = bareOutcomeOf(outcome)
-  if (bare === outcome) return
-  writer.truncate(start)
-  writer.raw(bare)
 }
 
 /** Returns an outcome with its result or data in the bare form. Throws Malformed. */

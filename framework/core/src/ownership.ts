@@ -1,6 +1,4 @@
-import { clientReads } from "./client-capabilities.ts"
 import type { Partition } from "./ids.ts"
-import type { RefusalReason } from "./outcome.ts"
 import { type Partitioning, partitionOf, PARTITIONS_MAX } from "./partition.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
@@ -20,7 +18,7 @@ export class Ownership {
   /** If false, an actor that exists in the partition is its own, and needs no check. */
   readonly storesForeignActors: boolean
 
-  /** Returns undefined if callers of every version find the right partition, so that nothing needs a check. */
+  /** Returns undefined if the group has neither split nor placed actors by tags, so that nothing needs a check. */
   static of(partition: Partition, options: Partial<OwnershipOptions>): Ownership | undefined {
     const { partitions = 1, tags, hasSplit } = options
     const isChecked = hasSplit === true || (tags === true && partitions > 1)
@@ -39,20 +37,10 @@ export class Ownership {
     return partitionOf(actor, this.partitioning) !== this.partition
   }
 
-  /**
-   * Returns the refusal of a call to a foreign actor. A client of an earlier version of Lockstep gets
-   * `InvalidArgument`, which also tells it that nothing was executed.
-   */
-  refusalFor(client: string): readonly [reason: RefusalReason, detail: string] {
+  /** The detail of the refusal `Moved`, which a call to a foreign actor gets. */
+  get movedDetail(): string {
     const { partitions, tags } = this.partitioning
-    return clientReads(client, "Moved")
-      ? ["Moved", `${partitions}${tags === true ? " tags" : ""}`]
-      : [
-          "InvalidArgument",
-          tags === true
-            ? "the actor is in a partition that this version of Lockstep cannot find; upgrade the caller to 0.2.0 or later"
-            : "the group has got more partitions since this caller connected; restart the caller, or upgrade it to Lockstep 0.2.0 or later",
-        ]
+    return `${partitions}${tags === true ? " tags" : ""}`
   }
 }
 

@@ -1,33 +1,13 @@
 import { Overloaded } from "./errors.ts"
-import type { Outcome, RefusalReason } from "./outcome.ts"
+import type { Outcome } from "./outcome.ts"
 import type { RateLimitShare } from "./rate-limit.ts"
 import { callerNameOfClientId } from "./signature.ts"
-import { clientReads } from "./client-capabilities.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
-/**
- * Returns the refusal of a command whose class has too many undelivered messages. A client of an earlier
- * version of Lockstep gets `InvalidArgument`, which also tells it that nothing was executed.
- */
-export function backloggedRefusalFor(
-  client: string,
-  detail: string,
-): readonly [reason: RefusalReason, detail: string] {
-  return [clientReads(client, "Backlogged") ? "Backlogged" : "InvalidArgument", detail]
-}
-
-/**
- * Returns the refusal of a command that exceeds its caller's rate limit. A client of an earlier version of
- * Lockstep gets `InvalidArgument`, which also tells it that nothing was executed.
- */
-export function throttledRefusalFor(
-  client: string,
-  { perSecond, burst, partitions }: RateLimitShare,
-): readonly [reason: RefusalReason, detail: string] {
-  return clientReads(client, "Throttled")
-    ? ["Throttled", `${perSecond} ${burst} ${partitions}`]
-    : ["InvalidArgument", `the caller has exceeded its rate limit of ${perSecond} calls per second`]
+/** Returns the detail of the refusal `Throttled`. */
+export function throttledDetailOf({ perSecond, burst, partitions }: RateLimitShare): string {
+  return `${perSecond} ${burst} ${partitions}`
 }
 
 /** Returns the limit that a command has exceeded, or undefined if its outcome is not `Throttled`. */

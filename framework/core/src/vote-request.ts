@@ -61,9 +61,6 @@ export function clientIdOfRequest(bytes: Uint8Array): ClientId | undefined {
 }
 
 const VERSION = 0x41
-/**
- * First byte of a request that asks a replica to resend its vote without large outcome bytes. Replicas of
- * earlier versions of Lockstep ignore such requests.
- */
+/** First byte of a request that asks a replica to resend its vote without large outcome bytes. */
 const VOTE_ONLY = 0x42
 const writer = new ByteWriter(128)

@@ -12,7 +12,7 @@ import {
   writeThrownErrorOutcome,
   unlessMalformed,
   markError,
-  downgradeOutcomeForOldClient,
+  downgradeOutcome,
   withoutErrorMark,
 } from "@lockstep/core"
 import * as fc from "fast-check"
@@ -163,7 +163,7 @@ it("marks an error that looks like an exception, but not for earlier clients and
     writeThrownErrorOutcome(writer, "CardError", null)
     markError(writer, 0)
     markOutcomeRolledBack(writer, 0)
-    downgradeOutcomeForOldClient(writer, 0, client)
+    downgradeOutcome(writer, 0, { client, isListing: false, hasDetailedOutcomes: true })
     return writer.take()
   }
   const [marked, earlier] = [outcomeFor("shop--rqh0_1"), outcomeFor("shop--rq00_1")]
@@ -174,3 +174,24 @@ it("marks an error that looks like an exception, but not for earlier clients and
     threw,
   ])
 })
+
+it.each([
+  ["Throttled", "200 50 2", "a--r--e0f_0", "a--r--r0f_0", /exceeded its rate limit of 200 calls per second$/],
+  ["Backlogged", "full", "shop--r0000_1", "shop--rq000_1", /^full$/],
+  ["Stuck", "skipped", "shop--rq000_1", "shop--rqh00_1", /^skipped$/],
+  ["Moved", "256 tags", "shop--rqh00_1", "shop--rqhm0_1", /^the actor is in a partition that this version/],
+  ["Moved", "4", "shop--rqh00_1", "shop--rqhm0_1", /^the group has got more partitions/],
+  ["Forbidden", "no", "c0123", "c0123_1", /^no$/],
+] as const)(
+  "a replay gives %s (%s) only to a client that could read it",
+  (reason, detail, old, later, said) => {
+    const [first, second] = [old, later].flatMap((client) => {
+      const writer = new ByteWriter()
+      writeRefusedOutcome(writer, reason, detail)
+      downgradeOutcome(writer, 0, { client, isListing: false, hasDetailedOutcomes: true })
+      return decodeOutcomes(writer.take(), 1)
+    })
+    expect(first).toEqual({ _tag: "Refused", reason: "InvalidArgument", detail: expect.stringMatching(said) })
+    expect(second).toEqual({ _tag: "Refused", reason, detail })
+  },
+)

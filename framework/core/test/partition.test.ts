@@ -63,10 +63,9 @@ describe("placement tags", () => {
     expect(partitionOf({ type: "A", key }, tagged)).toBe(partitionOf({ type: "A", key }, { partitions: 256 }))
   })
 
-  it("make a partition refuse foreign actors in words that each client reads", () => {
+  it("make a partition state its partitioning when it refuses a foreign actor", () => {
     const ownership = Ownership.of(Partition(0), tagged)
-    expect(ownership?.refusalFor("shop--rqhm0_1")).toEqual(["Moved", "256 tags"])
-    expect(ownership?.refusalFor("shop--rq000_1")[0]).toBe("InvalidArgument")
+    expect(ownership?.movedDetail).toBe("256 tags")
     expect(["256 tags", "257", "0", ""].map(partitioningInRefusal)).toEqual([
       tagged,
       undefined,

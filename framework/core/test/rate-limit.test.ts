@@ -6,7 +6,6 @@ import {
   OPERATOR_SOURCE,
   schemaRejectionReason,
   schemaWithRateLimits,
-  throttledRefusalFor,
   TokenBucket,
 } from "../src/index.ts"
 
@@ -58,13 +57,4 @@ describe("a log entry with rate limits", () => {
     const bytes = CORE_ENTRIES.encode("Upgrade", schemaWithRateLimits(current, { partitions: 1, limits }))
     expect(() => decodeEnvelope(bytes)).toThrow(Malformed)
   })
-})
-
-it("refuses the calls of an earlier release's client in a way that it can read", () => {
-  const limit = { perSecond: 200, burst: 50, partitions: 2 }
-  expect(throttledRefusalFor("a--r--r0f_0", limit)).toEqual(["Throttled", "200 50 2"])
-  expect(throttledRefusalFor("a--r--e0f_0", limit)).toEqual([
-    "InvalidArgument",
-    "the caller has exceeded its rate limit of 200 calls per second",
-  ])
 })

@@ -68,7 +68,7 @@ function after(batches: ReadonlyArray<Batch>): Uint8Array | undefined {
   for (const batch of [...batches, [[[], false]]]) {
     const commands = batch.map((args) => ({ actor: 0, member: "edit", args: encode(args), trace: undefined }))
     const actors = [{ type: "Board", key: "a", id: "a", row: undefined, decoded: document.copy() }]
-    const of = { token: 0, client: "c", session: 1, number: 0, room: 1e6, writer }
+    const of = { token: 0, client: "crqhmv_1", session: 1, number: 0, room: 1e6, writer }
     executor.run({ ...of, kind: "command", actors, commands }, (executed) => (last = executed))
     if (last?.rows[0] === undefined) continue
     const dot = { writer, seq: seen.last(writer) + 1 }

@@ -275,4 +275,8 @@ export {
 } from "./split/state.ts"
 export { Divider, type DividerOutput, mayDerive } from "./storage/divider.ts"
 export type { Share } from "./storage/division.ts"
-export { type Erasure, ErasureReplay, type ReplayedChild } from "./modes/state-machine/erasure-replay.ts"
+export {
+  type Erasure,
+  ErasureReplay,
+  type ReplayedChild,
+} from "./modes/state-machine/earlier/erasure-replay.ts"

@@ -6,6 +6,7 @@ import {
   CommandContext,
   type Action,
   type CommandScope,
+  FIXED_OPTIONS,
   createLogger,
   type Duration,
   type InjectionToken,
@@ -117,7 +118,8 @@ const GROUP = GroupName("test")
 
 /** The context does not know the method that uses it, so it permits everything that a command may do. */
 function anyCommandOf(values: ValueClasses): CommandScope {
-  return { definition: { messaging: true, values }, member: { kind: "command" } } as CommandScope // only these fields are read
+  const definition = { messaging: true, values, form: values.wire, ...FIXED_OPTIONS }
+  return { definition, member: { kind: "command" } } as CommandScope // only these fields are read
 }
 
 class RecordingContext<Event> extends CommandContext implements TestContext<Event> {

@@ -1,5 +1,5 @@
 import type { AnyNode, CallExpression } from "acorn"
-import { CURRENT_WORKFLOW_RULES } from "../execution-rules.ts"
+import { CURRENT_WORKFLOW_RULES } from "../earlier/workflow-rules.ts"
 import { descriptorOf } from "../method-metadata.ts"
 import { type PrivateMethod, privateMethodsOf } from "../private-field.ts"
 import {

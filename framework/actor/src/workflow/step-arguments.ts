@@ -10,7 +10,7 @@ import {
 } from "@lockstep/core"
 import type { ActorMethod } from "../actor-class.ts"
 import { encodeArgumentsAtReplica } from "../arguments.ts"
-import type { WorkflowRules } from "../execution-rules.ts"
+import type { WorkflowRules } from "../earlier/workflow-rules.ts"
 import { withIdempotencyKey } from "../idempotency.ts"
 import { MESSAGE_BYTES_MAX } from "../messaging.ts"
 import { plainDataOf } from "../rehydrate.ts"

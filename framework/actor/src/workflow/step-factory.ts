@@ -6,7 +6,7 @@ import { defineActor } from "../definition.ts"
 import { type Duration, DURATION_HINT, millisecondsOf, TIME_MS_MAX } from "../duration.ts"
 import { checkIdempotencyKey } from "../idempotency.ts"
 import type { ActorLogger } from "../logger.ts"
-import { definitionUnder } from "../method-lookup.ts"
+import { methodUnder } from "../earlier/class-view.ts"
 import { RandomStream } from "../random-stream.ts"
 import { stepArgumentsOf } from "./step-arguments.ts"
 import { stepError } from "./step-outcome.ts"
@@ -118,7 +118,7 @@ class StepFactory implements WorkflowContext {
         `a workflow can call ${type} only if it has \`messaging: true\`. Otherwise call it in context.run()`,
       )
     const methods: Record<string, (...args: Array<unknown>) => unknown> = {}
-    for (const member of definitionUnder(this.#host.rules, definition).members.values())
+    for (const member of definition.members.values().map((one) => methodUnder(this.#host.rules, one)))
       methods[member.name] = (...given) => {
         const args = asStepError(() => stepArgumentsOf(member, given, idempotencyKey, this.#host.rules))
         return this.#step({

@@ -3,6 +3,7 @@ import {
   ByteWriter,
   decodeOutcomes,
   isSuccessOutcome,
+  withoutErrorMark,
   markOutcomeRolledBack,
   type Outcome,
   isDefect,
@@ -13,7 +14,7 @@ import {
   isException,
   type ValueForm,
 } from "@lockstep/core"
-import { CURRENT_WORKFLOW_RULES, type WorkflowRules } from "../execution-rules.ts"
+import { CURRENT_WORKFLOW_RULES, type WorkflowRules } from "../earlier/workflow-rules.ts"
 import { MESSAGE_BYTES_MAX } from "../messaging.ts"
 import { isActorError, writeOutcomeForError, writeOutcomeForReturnValue } from "../outcome.ts"
 import { type StepKind } from "./run-handle.ts"
@@ -30,9 +31,9 @@ export function encodeSettled(
   form?: ValueForm,
 ): Uint8Array {
   const writer = new ByteWriter(256)
-  if ("error" in settled) writeOutcomeForError(writer, settled.error, rules, form)
+  if ("error" in settled) writeOutcomeForError(writer, settled.error, form)
   else writeOutcomeForReturnValue(writer, settled.value, form)
-  const bytes = limitOutcome(writer.take())
+  const bytes = limitOutcome(rules.marksErrors ? writer.take() : withoutErrorMark(writer.take()))
   const [outcome] = isSuccessOutcome(bytes) ? [] : decodeOutcomes(bytes, 1)
   if (outcome?._tag !== "Refused" || outcome.reason !== "ResultUnsupported") return bytes
   const problem = outcome.detail.replace(/^the command (was executed, but its|threw an error whose)/, "the")

@@ -1,6 +1,6 @@
 import { ActorError, digest } from "@lockstep/core"
 import type { ActorDefinition, ActorMethod } from "../actor-class.ts"
-import type { WorkflowRules } from "../execution-rules.ts"
+import type { WorkflowRules } from "../earlier/workflow-rules.ts"
 import { StackProbe } from "./finally-block.ts"
 import { digestOf, type StepArguments } from "./step-arguments.ts"
 import { type Settled, stepError } from "./step-outcome.ts"

@@ -40,13 +40,8 @@ import { Branch, cancellation, Parallel, RecordedStep, Task, TaskRequest } from 
 import type { Steps } from "./workflow-context.ts"
 import { runUserCode, UserCodeFailure, type UserCodeSite } from "../user-code.ts"
 import { type AsyncScope, currentScope } from "../async-scope.ts"
-import {
-  CURRENT_RULES,
-  CURRENT_WORKFLOW_RULES,
-  executionRulesOf,
-  valueFormOf,
-  type WorkflowRules,
-} from "../execution-rules.ts"
+import { CURRENT_WORKFLOW_RULES, type WorkflowRules } from "../earlier/workflow-rules.ts"
+import { classUnder } from "../earlier/class-view.ts"
 import type { Ambient } from "../guard.ts"
 import { RandomStream } from "../random-stream.ts"
 
@@ -197,7 +192,7 @@ export class WorkflowExecution implements ContextHost {
     const args = decode(run.args, definition.values.wire) as Array<unknown> // the start encoded an array
     this.#args = args
     if (entryRules.adaptsArguments) {
-      this.argumentsProblem = ADMISSION.validate({ definition, member, rules: CURRENT_RULES }, args)?.detail
+      this.argumentsProblem = ADMISSION.validate({ definition, member }, args)?.detail
       this.#filledDefaults = filledDefaultsOf(decode(run.args), args, member.form)
     }
     const needsInstance = run.rules.callsPrivateMethods && hasPrivateMethods(definition.actorClass)
@@ -333,10 +328,7 @@ export class WorkflowExecution implements ContextHost {
     if (isStrict && source.changedVariable !== undefined)
       return this.#refusalOfChange(`\`${source.changedVariable}\``)
     this.#mayHaveChangedVariable ||= source.mayChangeVariable
-    const form = valueFormOf(
-      this.#definition,
-      executionRulesOf(this.#entryRules.version, this.#definition, undefined),
-    )
+    const { form } = classUnder(this.#entryRules.version, this.#definition)
     const fields = isStrict && source.mayWrite ? new FieldSnapshot(actor, form) : undefined
     const input =
       isStrict && source.mayChangeVariable ? new FieldSnapshot({ args: this.#args }, form) : undefined

@@ -10,6 +10,7 @@ import {
 } from "@lockstep/core"
 import type { StreamInfo } from "@nats-io/jetstream"
 import { type LogSettingsReconcileOptions, reconcileLogSettings } from "./adjust.ts"
+import { isLaterVersion, LOCKSTEP_VERSION, LOCKSTEP_VERSION_MIN } from "./lockstep-version.ts"
 import type { Connection } from "../connection/connection.ts"
 import {
   type AcceptedRisk,
@@ -315,6 +316,7 @@ function settingsMetadataOf(options: RequestedGroup, index: number): Readonly<Re
       index === 0 && { [META.voters]: String(placement.voters), [META.pool]: replicas.join(",") }),
     [START_MARKERS_ENABLED_METADATA_KEY]: "1",
     [META.semantics]: String(SEMANTICS_VERSION),
+    [META.versionMin]: LOCKSTEP_VERSION_MIN,
     [META.partitions]: String(partitions),
     ...(options.tags === true && { [META.tags]: "1" }),
     [META.checkpoints]: String(options.checkpointEveryBatches),
@@ -382,6 +384,17 @@ function checkSameGroup(
   if (authority !== undefined) checkAuthority(group, log, authority)
 }
 
+function checkLockstepVersion(group: GroupName, versionMin = LOCKSTEP_VERSION_MIN): void {
+  if (isLaterVersion(versionMin))
+    throw new GroupMismatch(
+      group,
+      "the minimum Lockstep version",
+      versionMin,
+      LOCKSTEP_VERSION,
+      "upgrade Lockstep in this program. Nothing was changed",
+    )
+}
+
 function checkAuthority(group: GroupName, log: StreamInfo, wanted = "nobody"): void {
   const { authority = "nobody" } = parseLogIdentity(log.config.metadata)
   const remedy =
@@ -392,7 +405,7 @@ function checkAuthority(group: GroupName, log: StreamInfo, wanted = "nobody"): v
 
 /**
  * Reads a group's descriptor from its stream metadata and validates the log settings. Rejects with
- * UnknownGroup or UnsafeSetting.
+ * UnknownGroup or UnsafeSetting, and with GroupMismatch if the group needs a later version of Lockstep.
  */
 export async function describeGroup(
   connection: Connection,
@@ -412,6 +425,7 @@ export async function describeGroup(
   if (first === undefined) throw new UnknownGroup(group, await listGroups(connection))
   checkLogConfig(first.config, options)
   const metadata = first.config.metadata ?? {}
+  checkLockstepVersion(group, metadata[META.versionMin])
   const { firstPartitions: partitions, partitions: count } = partitionCountsOf(metadata)
   const { logId, ...signed } = parseLogIdentity(metadata)
   const createdFor = purposeFromMetadata(metadata)
@@ -549,6 +563,7 @@ function entryBytesMax({ nats }: Connection, { config }: StreamInfo): number {
 /** The keys of a log's stream metadata. */
 export const META = {
   semantics: "lockstep.semantics",
+  versionMin: "lockstep.version_min",
   partitions: PARTITIONS_METADATA_KEY,
   firstPartitions: "lockstep.first_partitions",
   splitOf: "lockstep.split_of",

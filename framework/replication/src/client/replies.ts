@@ -7,7 +7,7 @@ import { PartAssembler } from "../wire/part-assembler.ts"
  */
 export type ReplyMessage = Vote
 
-/** A slow replica attaches this to its reply to a probe, in place of outcomes. Earlier clients ignore it. */
+/** A slow replica attaches this to its reply to a probe, in place of outcomes. */
 export const SLOW_MARK: Uint8Array = Uint8Array.of(1)
 
 /** Whether the reply to a probe asks the client to prefer another replica. */

@@ -35,7 +35,7 @@ import { DeferredMessages } from "./deferred-messages.ts"
 import { WaitingMessages } from "./waiting-messages.ts"
 import type { OutboxHandover } from "./handover.ts"
 import { type HeldMessage, heldMessagesIn } from "./held-messages.ts"
-import { type OutboxRules, outboxRulesOf } from "./rules.ts"
+import { type OutboxRules, outboxRulesOf } from "./earlier/rules.ts"
 
 export interface OutboxOptions {
   readonly group: GroupName
@@ -183,8 +183,8 @@ export class OutboxState {
   }
 
   /**
-   * Whether the partition reads the messages and entries of workflows. Until then it treats them as malformed, as an
-   * earlier version of Lockstep does, whose replicas may be among its voters.
+   * Whether the partition reads the messages and entries of workflows. Until then it treats them as malformed.
+   * Old logs hold such entries.
    */
   get supportsWorkflows(): boolean {
     return this.features.get("workflows") === true || this.hasWorkflows

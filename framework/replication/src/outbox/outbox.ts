@@ -49,7 +49,7 @@ import { MessageRouter } from "./message-router.ts"
 import { OperatorChanges } from "./operator-changes.ts"
 import { OutboxSplits } from "./outbox-splits.ts"
 import { type OutboxOptions, OutboxState } from "./outbox-state.ts"
-import type { OutboxRules } from "./rules.ts"
+import type { OutboxRules } from "./earlier/rules.ts"
 import { TimerScheduler } from "./timer-scheduler.ts"
 
 export type { DeliveryResult, ActionOrigin }

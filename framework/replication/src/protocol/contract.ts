@@ -10,9 +10,9 @@ export interface HostedClassesContract {
   readonly format: 1
   /** The hosted actor classes, sorted by name. All of them use the same kind of replication mode. */
   readonly classes: ReadonlyArray<ClassContract>
-  /** The optional features of the replica's version of Lockstep. Absent before 0.1.0. */
+  /** A replica that does not list `"values"` runs Lockstep 0.2.0 or earlier. Clients of 0.3.0 need the others too. */
   readonly features?: ReadonlyArray<ReplicaFeature>
-  /** The project's classes in other groups. They tell a new client that a group's log is missing. Absent before 0.2.0. */
+  /** The project's classes in other groups. They tell a new client that a group's log is missing. */
   readonly elsewhere?: ReadonlyArray<ClassLocation>
 }
 

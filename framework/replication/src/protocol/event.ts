@@ -33,6 +33,8 @@ export type ReplicaEvent =
   | ({ readonly event: "overwritten" } & OverwrittenValue)
   /** A peer's clock is ahead of this replica's by more than `clockErrorMs`. */
   | { readonly event: "clock-ahead"; readonly replica: ReplicaId; readonly aheadMs: number }
+  /** A peer runs a version of Lockstep that is too old to take part, and counts as down. */
+  | { readonly event: "outdated-replica"; readonly peer: string; readonly detail: string }
   | ({ readonly event: "replica-slow" } & SlowReplicaReport)
   /** A replica that was slow takes its full part again. */
   | { readonly event: "replica-well"; readonly replica: string }

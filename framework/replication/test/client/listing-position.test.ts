@@ -8,9 +8,9 @@ const definition = defineActor(Agent)
 const KEYS = Array.from({ length: 64 }, (_, i) => `k${i}`)
 
 /** A partition that began as one of two, and has not pruned. Key `k<i>` is in bucket 64 i, so a listing has four pages. */
-function answer(partition: number, count: number, args: ReadonlyArray<string | number>, client = "c--rqhm") {
+function answer(partition: number, count: number, args: ReadonlyArray<string | number>) {
   const ownership = Ownership.of(Partition(partition), { partitions: count, hasSplit: count > 2 })
-  const call = { args: new ByteReader(encode(args)), client, callers: undefined, ownership }
+  const call = { args: new ByteReader(encode(args)), client: "c--rqhmv", callers: undefined, ownership }
   const isStored = (key: string) => partitionOf({ type: "Agent", key }, { partitions: 2 }) === partition % 2
   return answerKeysCall(definition, call, (bucket) =>
     KEYS.filter((key, i) => 64 * i === bucket && isStored(key)),
@@ -41,14 +41,6 @@ it("lists each key once, between whichever pages the group splits twice", () => 
 
 it("lists each key once if a partition has yet to reach the listing's count", () => {
   expect(list(8, (_, partition) => (partition === 1 ? 4 : 8))).toEqual(KEYS.toSorted())
-})
-
-it("refuses a listing of an earlier version only after a split", () => {
-  expect(answer(0, 2, [""], "c--rq00")).toHaveProperty("keys")
-  expect(answer(0, 4, [""], "c--rq00")).toMatchObject({
-    reason: "InvalidArgument",
-    detail: expect.stringContaining("has split"),
-  })
 })
 
 it.each([

@@ -58,7 +58,6 @@ describe("deleting a CRDT actor", () => {
     expect(a.row).toEqual(other.row)
   })
 
-
   it("lets a concurrent assignment survive under last write wins, even an earlier one", () => {
     class Note {
       title = "none"

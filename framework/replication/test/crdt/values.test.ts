@@ -41,8 +41,6 @@ it("finds an element whatever the order of its keys", () => {
   expect([tag.seen.has({ a: 20, b: 19 }), isLegacy]).toEqual([true, true])
 })
 
-
-
 it("holds values in a unit test, outside any replica", () => {
   const { price } = new Tag()
   price.set(new Amount(3n))

@@ -1,5 +1,12 @@
 import { type ActorClass, type ActorDefinition, defineActors, type CommandObserver } from "@lockstep/actor"
-import { ClientId, initialRoster, GroupName, Partition, ReplicaId } from "@lockstep/core"
+import {
+  CLIENT_CAPABILITY_MARKS,
+  ClientId,
+  initialRoster,
+  GroupName,
+  Partition,
+  ReplicaId,
+} from "@lockstep/core"
 import {
   transferRepliesTo,
   DEFAULT_CLIENT_LIMITS,
@@ -19,6 +26,8 @@ import { Log, writerOf } from "./log.ts"
 import { type Ask, CLIENT, LOG, Network } from "./network.ts"
 import { Node, type Surroundings } from "./node.ts"
 import { Seen } from "./seen.ts"
+
+const FIRST_CLIENT = ClientId(`client--${CLIENT_CAPABILITY_MARKS}`)
 
 type Setting = "checkpointEveryBatches" | "checkpointEveryBytes" | "shipments" | "sessionLimits"
 
@@ -60,7 +69,7 @@ export class Cluster implements Surroundings {
   readonly #limits: Partial<ClientLimits> | undefined
   readonly #stretchMs: number
   /** The current client id, followed by the earlier ones. */
-  readonly #callers = [ClientId("client")]
+  readonly #callers = [FIRST_CLIENT]
   #lives = 0
 
   constructor(mode: ReplicationMode, options: ClusterOptions = {}) {
@@ -76,7 +85,7 @@ export class Cluster implements Surroundings {
   }
 
   #newClient(session?: Uint8Array): Client {
-    const client = this.#callers[0] ?? ClientId("client")
+    const client = this.#callers[0] ?? FIRST_CLIENT
     const limits = { ...DEFAULT_CLIENT_LIMITS, ...this.#limits }
     const options = {
       ...this.membership,
@@ -89,7 +98,7 @@ export class Cluster implements Surroundings {
   }
 
   /** Replaces the client with a new one. Given `session`, the new client continues that caller's session. */
-  renewClient(session?: Uint8Array, id = `client${this.#callers.length}`): void {
+  renewClient(session?: Uint8Array, id = `${FIRST_CLIENT}${this.#callers.length}`): void {
     this.#callers.unshift(ClientId(id))
     const { reads } = this.client
     this.client = this.#newClient(session)

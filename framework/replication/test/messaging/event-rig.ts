@@ -130,7 +130,7 @@ export class EventRig {
   subscribe(options: Partial<EventSubscriberOptions> = {}): EventSubscriber {
     const subscriber = new EventSubscriber({
       type: "Agent",
-      client: ClientId("reader--rqhm"),
+      client: ClientId("reader--rqhmv"),
       subscription: ++this.#subscriptions,
       ...this.logs(),
       quorumOf: () => 2,

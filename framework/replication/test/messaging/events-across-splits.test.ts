@@ -108,19 +108,18 @@ describe("a subscription to a class", () => {
     expect(rig.read(subscriber)).toEqual([])
   })
 
-  it("is refused after a split if its client is of an earlier version", () => {
+  it("is refused if its client is of an earlier version", () => {
     const rig = new EventRig(1)
-    const subscriber = rig.subscribe({ client: ClientId("reader--rq00") })
-    rig.split(2)
+    const subscriber = rig.subscribe({ client: ClientId("reader--rqhm") })
     rig.emit(round(1))
     expect(rig.read(subscriber)).toEqual([])
-    expect(subscriber.error?.message).toContain("the group has split its partitions")
+    expect(subscriber.error?.message).toContain("Upgrade the caller")
   })
 
-  it("adds its count to the poll that earlier versions read", () => {
+  it("adds its count to the poll of a group that has not split", () => {
     const poll = {
       _tag: "Read",
-      client: ClientId("c"),
+      client: ClientId("crqhmv"),
       subscription: 1,
       logId: "l",
       type: "A",

@@ -164,7 +164,7 @@ describe("a server", () => {
     const [replica, before] = [new EventReplica(), new EventReplica()]
     const read = {
       _tag: "Read",
-      client: ClientId("c"),
+      client: ClientId("crqhmv"),
       subscription: 1,
       logId: "log",
       type: "Agent",
@@ -193,9 +193,9 @@ describe("a server", () => {
         served,
         0,
       )
-    expect(numbers(1100).flatMap((i) => poll(`greedy--${i}`, 1))).toHaveLength(1100 - 1024)
-    expect([poll("modest--1", 1), poll("modest--1", 1), server.held]).toEqual([[], [], 1025])
-    for (const i of numbers(4000)) poll(`c${i}`, 1)
+    expect(numbers(1100).flatMap((i) => poll(`greedy--rqhmv${i}`, 1))).toHaveLength(1100 - 1024)
+    expect([poll("modest--rqhmv", 1), poll("modest--rqhmv", 1), server.held]).toEqual([[], [], 1025])
+    for (const i of numbers(4000)) poll(`crqhmv${i}`, 1)
     expect(server.held).toBe(4096)
     expect([server.poll({ ...served, committed: undefined }, 6000), server.held]).toEqual([[], 0])
   })

@@ -36,7 +36,7 @@ export class WatchRig {
     this.#group = group
     this.#definitions = definitions
     this.watcher = new Watcher({
-      client: ClientId("reader--rqhm"),
+      client: ClientId("reader--rqhmv"),
       type,
       partition: Partition(partition),
       logId,

@@ -238,7 +238,7 @@ describe("subscribers with keys", () => {
 
 const OPENING = {
   _tag: "Watch",
-  client: ClientId("c"),
+  client: ClientId("crqhmv"),
   subscription: 1,
   logId: "log",
   type: "Agent",
@@ -332,7 +332,7 @@ it("the polls and replies of watches keep their bytes", () => {
     ...(["Expired", "Diverged", "UnknownClass", "Stopped"] as const).map((_tag) => ({ _tag })),
   ]
   const encoded = [
-    encodeEventPoll({ ...OPENING, asked: [...questions.entries()], withdrawn: [9] }),
+    encodeEventPoll({ ...OPENING, client: ClientId("c"), asked: [...questions.entries()], withdrawn: [9] }),
     encodeEventReply({
       _tag: "Answers",
       ...to,

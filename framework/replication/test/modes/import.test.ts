@@ -14,7 +14,7 @@ describe("an import in a mode that merges", () => {
     ask(cluster, "add", "a", 0)
     ask(cluster, "put", "a", "old")
     const load = (action: string) => {
-      cluster.renewClient(undefined, `_operator--${action}`)
+      cluster.renewClient(undefined, `_operator--rqhmv${action}`)
       const results = [1, 2].map(() =>
         ask(cluster, STATE, "a", action, encodeState({ total: 5, items: ["new"] }), 0),
       )
@@ -31,9 +31,9 @@ describe("an import in a mode that merges", () => {
     const row = ["create", encodeState({ total: 5 }), 0]
     cluster.network.isLost = () => true
     cluster.network.partition([[CLIENT, first], others])
-    cluster.renewClient(undefined, "_operator--1")
+    cluster.renewClient(undefined, "_operator--rqhmv1")
     expect(ask(cluster, STATE, "a", ...row)).toBe("created")
-    cluster.renewClient(undefined, "_operator--2")
+    cluster.renewClient(undefined, "_operator--rqhmv2")
     const adoptAll = () => {
       cluster.client.step({ _tag: "Compare", nowMs: cluster.nowMs })
       cluster.advance(100)
@@ -53,7 +53,7 @@ describe("an import in a mode that merges", () => {
   it("counts once if every site imports while it is cut off", () => {
     const cluster = baskets()
     for (const near of cluster.names) {
-      cluster.renewClient(undefined, `_operator--${near}`)
+      cluster.renewClient(undefined, `_operator--rqhmv${near}`)
       cluster.network.partition(cluster.names.map((name) => (name === near ? [CLIENT, name] : [name])))
       expect(ask(cluster, STATE, "a", "create", encodeState({ total: 5 }), 0)).toBe("created")
     }
@@ -66,7 +66,7 @@ describe("an import in a mode that merges", () => {
   it("counts once if every owner imports while it is cut off", () => {
     const group = new Quorums(Tallies, { r: 1, w: 1 })
     const load = (name: string) => {
-      group.renewClient(undefined, `_operator--${name}`)
+      group.renewClient(undefined, `_operator--rqhmv${name}`)
       return value(group.ended(group.call(STATE, "a", "create", encodeState({ all: { x: 5 } }), 0)))
     }
     for (const near of group.names) {
@@ -85,7 +85,7 @@ describe("an import in a mode that merges", () => {
       const group = new Quorums(Tallies, { r: 1, w: 1 })
       const args = encodeIntoSharedBuffer(["create", encodeState({ all: { x: 5 } }), 0])
       const load = (r: number) => {
-        group.renewClient(undefined, `_operator--${r}`)
+        group.renewClient(undefined, `_operator--rqhmv${r}`)
         const call = Object.assign(
           new Call({ type: "Tallies", member: STATE, key: "a", args, trace: undefined }),
           { r },

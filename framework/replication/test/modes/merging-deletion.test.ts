@@ -13,7 +13,6 @@ import { describe, expect, it } from "vitest"
 import { decode, encode as encodeWith } from "@lockstep/core/codec"
 import { LeaderlessPeerMessage } from "../../src/modes/leaderless/message.ts"
 import { LeaderlessJournalRecord } from "../../src/modes/leaderless/record.ts"
-import { decodeMessage, encodeMessage } from "../../src/modes/multi-master/message.ts"
 import { value } from "../harness/call.ts"
 import { Cluster } from "../harness/cluster.ts"
 import { CLIENT } from "../harness/network.ts"
@@ -104,28 +103,6 @@ describe.each(Object.entries(MODES))("deletion in the %s mode", (_, create) => {
       "12 kept",
       ["bob"],
     ])
-  })
-
-  it("refuses to reset a counter while a replica runs an earlier release", () => {
-    const cluster = create()
-    const [r0, r1, r2] = cluster.names as [ReplicaId, ReplicaId, ReplicaId]
-    ask(cluster, "add", "ann", 5, "old")
-    const reports = cluster.seen.peerMessages.flatMap(
-      ({ from, bytes }) => (from === r2 && asOldReport(bytes)) || [],
-    )
-    const bytes = reports.at(-1) ?? new Uint8Array()
-    cluster.stop(r2)
-    ask(cluster, "get", "ann")
-    for (const name of [r0, r1]) cluster.tell(name, { _tag: "Peer", from: r2, bytes })
-    expect(settled(cluster, "close", "ann").outcome).toMatchObject({
-      reason: "StateUnsupported",
-      detail: expect.stringContaining(": r2. Upgrade"),
-    })
-    expect(ask(cluster, "get", "ann")).toBe("5 old")
-    cluster.restart(r2)
-    cluster.advance(1000)
-    ask(cluster, "close", "ann")
-    expect(ask(cluster, "get", "ann")).toBe("0")
   })
 
   it("lets a restarted replica reset a counter while a peer stays down", () => {
@@ -260,12 +237,4 @@ function compact(cluster: Cluster, names: ReadonlyArray<ReplicaId>): ReadonlyArr
 function holds({ disk }: Node, secret: unknown): boolean {
   const rows = Array.from(disk.checkpoints.newest?.rows ?? [], ([, bytes]) => bytes)
   return Buffer.concat([...rows, ...disk.journal.map(({ bytes }) => bytes)]).includes(encode(secret))
-}
-
-/** Rewrites a periodic report as an earlier release sends it. Returns undefined for other messages. */
-function asOldReport(bytes: Uint8Array): Uint8Array | undefined {
-  const report = decodeMessage(bytes) ?? decode(LeaderlessPeerMessage, bytes)
-  if (report._tag === "Heartbeat") return encodeWith(LeaderlessPeerMessage, { ...report, ahead: [] })
-  if (report._tag !== "Seen") return undefined
-  return encodeMessage({ ...report, heard: new Map([...report.heard].filter(([name]) => name !== "r2")) })
 }

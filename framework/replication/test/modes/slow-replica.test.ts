@@ -300,7 +300,6 @@ describe("a replica's verdict on itself", () => {
     new Load(cluster, () => cluster.client.issue("add", "k", 1)).run(5000)
     expect(cluster.seen.peerMessages.filter(({ bytes }) => bytes[0] === WireFormatByte.Pace)).toEqual([])
   })
-
 })
 
 it("a slow peer that has forgotten its verdict stays slow until its delay is short", () => {

@@ -55,13 +55,10 @@ describe("a state machine replica that is short of memory", () => {
     ])
   })
 
-  it.each([
-    ["from a caller", "client.r0", 4],
-    ["under version 3 of the execution rules", "replica.r0", 3],
-  ])("has no effect with a request %s", (_name, source, semantics) => {
-    const group = startGroup(voted, semantics)
+  it("has no effect with a request from a caller", () => {
+    const group = startGroup(voted)
     create(group, 1)
-    group.put(requestAsOf(1), source)
+    group.put(requestAsOf(1), "client.r0")
     group.advance(1000)
     expect(checkpointsOf(group)).toEqual([0, 0, 0])
   })

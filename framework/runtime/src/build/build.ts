@@ -5,14 +5,19 @@ import {
   OUTBOX_CLASS,
   usesMessaging,
 } from "@lockstep/actor"
-import { type Build, digest, type Digest, SEMANTICS_VERSION } from "@lockstep/core"
+import { type Build, digest, type Digest, EARLIER_CODE_PART, SEMANTICS_VERSION } from "@lockstep/core"
+import { packagesUnder, versionsBefore } from "./earlier/versions.ts"
 import { describeEngine } from "./engine.ts"
+import type { ModuleDependencies } from "./module-graph.ts"
 import { dependenciesOfClasses } from "./modules.ts"
 
 /**
  * Computes this process's build: the identity of its actor code and its JavaScript engine. By default, a
  * digest of the modules identifies the code. If `name` is given, the name replaces that digest. Pass a name
  * if each machine bundles the code itself, or if a class reads configuration at load time.
+ *
+ * A group that was killed opens by itself only if `codeUnder` gives the digests that earlier versions of Lockstep have
+ * computed. Change its recipe only with `SEMANTICS_VERSION`, and keep the old one for the earlier versions.
  */
 export function describeBuild(
   definitions: ReadonlyMap<string, ActorDefinition>,
@@ -25,18 +30,13 @@ export function describeBuild(
   },
 ): Build {
   const all = [...definitions.values()].toSorted((a, b) => (a.type < b.type ? -1 : 1))
-  const { files, packages, warnings } =
+  const { files, packages, imported, warnings } =
     options.name === undefined
       ? dependenciesOfClasses(all.map(({ actorClass }) => actorClass))
-      : { files: [], packages: new Map<string, string>(), warnings: [] }
+      : NO_DEPENDENCIES
   for (const warning of warnings) options.onWarning?.(warning)
-  const code = new Map<string, string>([
-    ["framework", String(options.semantics ?? SEMANTICS_VERSION)],
-    ["determinism", options.determinism],
-    ...(options.name === undefined ? all.flatMap(methodDigestsOf) : [["build", options.name] as const]),
-    ...[...packages].map(([name, version]) => [`package ${name}`, version] as const),
-  ])
-  const modules = files.map(([, contents]) => contents)
+  const { semantics = SEMANTICS_VERSION, determinism, name } = options
+  const methods = name === undefined ? all.flatMap(methodDigestsOf) : [["build", name] as const]
   const classes = new Map(
     all.map(({ type, version, actorClass }) => [
       type,
@@ -45,19 +45,37 @@ export function describeBuild(
   )
   if (usesMessaging(definitions))
     classes.set(OUTBOX_CLASS.type, { version: OUTBOX_CLASS.version, fields: [] })
-  const machine = describeEngine()
-  const ofCode = digestOf([...code, ...classes].map((item) => JSON.stringify(item)).concat(modules))
+  const partsUnder = (version: number): ReadonlyArray<readonly [string, string]> => [
+    ["framework", String(version)],
+    ["determinism", determinism],
+    ...methods,
+    ...packagesUnder(version, { packages, imported }).map(([one, used]) => [`package ${one}`, used] as const),
+  ]
+  const codeUnder = (version: number): Digest =>
+    digestOf([
+      ...[...partsUnder(version), ...classes].map((item) => JSON.stringify(item)),
+      ...files.map(([, contents]) => contents),
+    ])
+  const [machine, code] = [describeEngine(), codeUnder(semantics)]
   return {
-    digest: digestOf([ofCode, ...[...machine].flat()]),
-    code: ofCode,
+    digest: digestOf([code, ...[...machine].flat()]),
+    code,
     classes,
     // File names are only for display. The digest covers the contents.
     parts: limitParts([
       ...machine,
-      ...code,
-      ...files.map(([name, contents]) => [`module ${name}`, contents] as const),
+      [EARLIER_CODE_PART, versionsBefore(semantics).map(codeUnder).join(" ")],
+      ...partsUnder(semantics),
+      ...files.map(([file, contents]) => [`module ${file}`, contents] as const),
     ]),
   }
+}
+
+const NO_DEPENDENCIES: ModuleDependencies = {
+  files: [],
+  packages: new Map(),
+  imported: new Set(),
+  warnings: [],
 }
 
 /**

@@ -1,5 +1,6 @@
 import { type ActorClass, defineActors } from "@lockstep/actor"
-import { type Build, LEGACY_SEMANTICS_VERSION, SEMANTICS_VERSION } from "@lockstep/core"
+import { type Build, SEMANTICS_VERSION } from "@lockstep/core"
+import { versionsBefore } from "./earlier/versions.ts"
 
 /**
  * The new actor classes that an operator wants to test before an upgrade. `build` identifies their code and
@@ -23,14 +24,13 @@ export async function candidateBuildOf(
   return { actors, build: describeBuild(defineActors(actors), { determinism: "guarded", name }) }
 }
 
-/** Returns the builds that these classes have in each version of Lockstep that replicas may run, newest first. */
+/** Returns the builds that these classes have in each version of Lockstep that a log may name, newest first. */
 export async function possibleBuildsOf(
   actors: ReadonlyArray<ActorClass>,
   name?: string,
 ): Promise<ReadonlyArray<Build>> {
   const { describeBuild } = await import("./build.ts")
-  const builds: Array<Build> = []
-  for (let semantics = SEMANTICS_VERSION; semantics >= LEGACY_SEMANTICS_VERSION; semantics--)
-    builds.push(describeBuild(defineActors(actors), { determinism: "guarded", name, semantics }))
-  return builds
+  return [SEMANTICS_VERSION, ...versionsBefore(SEMANTICS_VERSION)].map((semantics) =>
+    describeBuild(defineActors(actors), { determinism: "guarded", name, semantics }),
+  )
 }

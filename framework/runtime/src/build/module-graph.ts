@@ -16,6 +16,8 @@ export interface ModuleDependencies {
    * Versions of the installed packages that the modules depend on, directly or indirectly, by package name.
    */
   readonly packages: ReadonlyMap<string, string>
+  /** The names of those packages that the modules import themselves. */
+  readonly imported: ReadonlySet<string>
   /** One message for each import that could not be followed. */
   readonly warnings: ReadonlyArray<string>
 }
@@ -111,7 +113,9 @@ class ModuleGraph {
     }
     const byName = [...Map.groupBy(this.#uses, ({ name }) => name)].toSorted(([a], [b]) => (a < b ? -1 : 1))
     const packages = new Map(byName.map(([name, uses]) => [name, versionsOf(uses)]))
-    return { files: this.#files, packages, warnings: [...this.#warnings] }
+    const modules = new Set(this.#files.map(([, id]) => id))
+    const imported = new Set(this.#uses.flatMap(({ name, importer }) => (modules.has(importer) ? name : [])))
+    return { files: this.#files, packages, imported, warnings: [...this.#warnings] }
   }
 
   get #resolver(): ImportResolver {

@@ -76,9 +76,12 @@ export class NatsEventSource implements EventSource {
       const bytes = fragments.reassemble(from, part)
       const reply = bytes && decodeEventReply(bytes)
       if (reply === undefined) return
-      this.#contracts.received(from)
-      const listener = this.#listeners.get(reply.subscription) ?? this.#listeners.get(OTHER_SUBSCRIPTIONS)
-      listener?.handle({ _tag: "Reply", from, reply })
+      const deliver = (): void => {
+        const listener = this.#listeners.get(reply.subscription) ?? this.#listeners.get(OTHER_SUBSCRIPTIONS)
+        listener?.handle({ _tag: "Reply", from, reply })
+      }
+      if (this.#contracts.admits(from)) deliver()
+      else this.#contracts.defer(from, deliver)
     })
   }
 

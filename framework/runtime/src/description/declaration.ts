@@ -3,6 +3,7 @@ import {
   type ActorDefinition,
   type ActorMethod,
   DECLARATION_METADATA_KEY,
+  FIXED_OPTIONS,
   DefinitionError,
 } from "@lockstep/actor"
 import { type ModeContract, modeFromRules } from "@lockstep/replication"
@@ -79,6 +80,7 @@ export function declareActor<Instance extends object, ClassMode = unknown>(
     })
   // oxlint-disable-next-line no-extraneous-class -- the class only carries its definition
   const actorClass = Object.defineProperties(class {}, { name: { value: type }, mode: { value: mode } })
+  const values = declaration.values ? new ValueClasses([]) : NO_VALUES
   const definition: ActorDefinition = {
     type,
     version,
@@ -93,8 +95,10 @@ export function declareActor<Instance extends object, ClassMode = unknown>(
     tableFields: [],
     hasTransactions: false,
     expiresAfterMs: undefined,
-    mayBeLegacy: false,
-    values: declaration.values ? new ValueClasses([]) : NO_VALUES,
+    declared: {},
+    values,
+    form: values.wire,
+    ...FIXED_OPTIONS,
     migrations: new Map(),
     members: new Map(declaration.methods.map((method) => [method.name, memberOf(type, method)])),
     helpers: new Set(),

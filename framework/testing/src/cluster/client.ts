@@ -1,4 +1,5 @@
 import {
+  CLIENT_CAPABILITY_MARKS,
   ClientId,
   type LockstepError,
   type Outcome,
@@ -68,7 +69,7 @@ export interface ClientModeOverride {
 
 interface SimulatedClientOptions {
   readonly name: string
-  readonly idPrefix?: string | undefined
+  readonly caller?: string | undefined
   readonly mode: ReplicationMode
   readonly copy?: ClientModeOverride | undefined
   readonly membership: PartitionMembership
@@ -279,8 +280,8 @@ export class SimulatedClient {
   }
 
   #newId(): ClientId {
-    const { name, idPrefix = "" } = this.#options
-    return ClientId(`${idPrefix}${name}-${this.#incarnation}`)
+    const { name, caller } = this.#options
+    return ClientId(`${caller ?? name}--${CLIENT_CAPABILITY_MARKS}${name}-${this.#incarnation}`)
   }
 
   #newProtocol(): ClientProtocol<PendingCall> {

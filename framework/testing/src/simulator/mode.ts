@@ -87,8 +87,8 @@ export interface ModeSpecificRunHooks {
    * different replication mode than the replicas. By default, a client uses the same classes as the replicas.
    */
   classCopyOf?(client: string): ClientModeOverride | undefined
-  /** Returns the start of this client's id, which holds its caller's name and its capabilities. Default: none. */
-  idPrefixOf?(client: string): string | undefined
+  /** Returns the name of this client's caller. Default: the client's own name. */
+  callerOf?(client: string): string | undefined
   /** Called when a client sends a request to a replica. The request may still be lost. */
   onRequest?(replica: ReplicaId, bytes: Uint8Array): void
   /** Called after the scenario's faults are scheduled, to schedule events that are not a {@link Fault}. */

@@ -41,7 +41,7 @@ const ONLY_PARTITION: PartitionPlace = {
 /** The hooks that a larger world adds to those of the mode, in one of its partitions. */
 interface PartitionSetting {
   wrapHooks(hooks: SimulatedReplicaHooks, index: number): SimulatedReplicaHooks
-  idPrefixOf(client: string): string
+  callerOf(client: string): string
 }
 
 /**
@@ -242,7 +242,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
     return new SimulatedClient({
       name,
       mode,
-      idPrefix: (this.#setting ?? this.modeRun).idPrefixOf?.(name),
+      caller: (this.#setting ?? this.modeRun).callerOf?.(name),
       copy: this.modeRun.classCopyOf?.(name),
       membership: this.#membership,
       limits: { ...DEFAULT_CLIENT_LIMITS, deadlineMs, windowMax },

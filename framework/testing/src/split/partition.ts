@@ -1,4 +1,4 @@
-import { CLIENT_CAPABILITY_MARKS, OPERATOR_SOURCE, type Partition, type Roster } from "@lockstep/core"
+import { OPERATOR_SOURCE, type Partition, type Roster } from "@lockstep/core"
 import {
   type ChannelOutput,
   encodeLogPadding,
@@ -100,7 +100,7 @@ export class SimulatedPartition {
       createRun: (world: World, random: Random) => mode.createRun(world as PartitionWorld, random, machines), // it has `scenario`
     }
     this.world = new Simulation(scenario, workload, run, root.schedule, {
-      idPrefixOf: (client) => `${client === "c0" ? LIMITED_CALLER : "other"}--${CLIENT_CAPABILITY_MARKS}`,
+      callerOf: (client) => (client === "c0" ? LIMITED_CALLER : "other"),
       wrapHooks: (hooks, index) => {
         const host = this.hosts[index] as DividingHost // each machine has one
         const dividing = host.wrap(hooks)

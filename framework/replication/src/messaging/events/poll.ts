@@ -63,7 +63,7 @@ const pollCodec = union(WireFormatByte.EventPoll, {
 })
 
 type CountedPoll = CodecValue<typeof pollCodec> & {
-  /** The number of partitions that the client knows. Earlier versions cannot read it, so it is sent only after a split. */
+  /** The number of partitions that the client knows. It is sent only after a split. */
   readonly partitions?: number | undefined
 }
 

@@ -1,5 +1,11 @@
 import { type ActorDefinition, type CallerIdentityMode, keyListingDenialReason } from "@lockstep/actor"
-import { callerNameOfClientId, type ClientId, type Partition, clientReads } from "@lockstep/core"
+import {
+  callerNameOfClientId,
+  type ClientId,
+  type Partition,
+  isOutdatedClient,
+  OUTDATED_CLIENT,
+} from "@lockstep/core"
 import type { ChannelPosition } from "../../outbox/batch.ts"
 import type { EventLog } from "../../outbox/event-log.ts"
 import type { Runs } from "../../outbox/runs.ts"
@@ -69,16 +75,10 @@ export function isOutdated({ partitions = 0 }: Pick<EventPoll, "partitions">, se
 export function refusalOf(
   { client, type }: Pick<EventPoll, "client" | "type">,
   { definitions, callers }: EventServerOptions,
-  { split }: Pick<ServedEvents, "split">,
 ): Extract<WatchAnswer, { readonly _tag: "UnknownClass" | "Forbidden" }> | undefined {
-  const [definition, ownership] = [definitions.get(type), split?.ownership]
+  if (isOutdatedClient(client)) return { _tag: "Forbidden", detail: OUTDATED_CLIENT }
+  const definition = definitions.get(type)
   if (definition?.messaging !== true) return { _tag: "UnknownClass" }
-  // Such a client could wait for one actor's events in the wrong partition, and its poll does not name the actor.
-  if (ownership !== undefined && !clientReads(client, "Moved"))
-    return {
-      _tag: "Forbidden",
-      detail: `the group ${ownership.hasSplit ? "has split its partitions" : "has placement tags"}, so its subscribers need Lockstep 0.2.0 or later`,
-    }
   const detail = keyListingDenialReason(definition, client, callers)
   return detail === undefined ? undefined : { _tag: "Forbidden", detail }
 }

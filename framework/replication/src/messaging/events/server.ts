@@ -1,4 +1,4 @@
-import { clientReads } from "@lockstep/core"
+import { isOutdatedClient } from "@lockstep/core"
 import { PACKET_BYTES_MAX } from "../../outbox/batch.ts"
 import {
   decodeEventPoll,
@@ -120,11 +120,11 @@ export class EventServer {
     const addressed = { subscription, partition: this.#options.partition, epoch }
     if (log === undefined) return { _tag: "UnknownClass", ...addressed }
     // A client that may only wait for runs needs the hint too.
-    if (isOutdated(poll, served) && clientReads(poll.client, "Moved")) {
+    if (isOutdated(poll, served) && !isOutdatedClient(poll.client)) {
       const tags = split?.ownership?.partitioning.tags === true
       return { _tag: "Moved", ...addressed, partitions: splitCountOf(served), tags }
     }
-    const refusal = refusalOf(poll, this.#options, served)
+    const refusal = refusalOf(poll, this.#options)
     if (refusal !== undefined) return { ...refusal, ...addressed }
     const [{ last }, position] = [log.channelOf(type), nearestPositionOf(log, type, number)]
     const batches: Array<Uint8Array> = []

@@ -28,7 +28,7 @@ type WatchReply = Exclude<EventReply, { readonly _tag: "Moved" }>
  * - `opening`: the first poll is on its way.
  * - `open`: the voter holds the questions.
  * - `silent`: the voter is down, or does not serve.
- * - `plain`: the voter is of an earlier version, or is full. Each question becomes a poll for whole batches.
+ * - `plain`: the voter is full, or has answered only the plain poll. Each question becomes a poll for whole batches.
  */
 type Phase = "opening" | "open" | "silent" | "plain"
 
@@ -142,7 +142,7 @@ export class VoterWatch {
     this.#reopenMs = nowMs + (this.isSilent && !isAwaited ? REPLY_TIMEOUT_MS : OPEN_TIMEOUT_MS)
     const subscription = this.#watch.id
     this.#port.send({ _tag: "Watch", subscription, sequence: 0, asked: [], withdrawn: [] })
-    // An earlier version answers only this poll.
+    // A partition that has split answers only this poll, until the client knows its children.
     this.#port.send({ _tag: "Locate", subscription, number: 0 })
   }
 

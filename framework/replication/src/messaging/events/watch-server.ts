@@ -202,7 +202,7 @@ export class WatchServer {
       if ((room -= sizeOfAnswer(answer)) <= 0) break
     }
     // A client that may only wait for runs does not learn how many events there are.
-    const index = refusalOf(watch, this.#options, this.#served) ? undefined : this.#indexes.get(watch.type)
+    const index = refusalOf(watch, this.#options) ? undefined : this.#indexes.get(watch.type)
     // An idle replica seldom steps, so the client's next poll drives an index that is behind.
     const isDue = index?.isBehind === true || nowMs >= watch.repliedMs + POLL_HOLD_MS
     if (answers.length === 0 && !isDue) return undefined
@@ -218,7 +218,7 @@ export class WatchServer {
     const [{ type }, { log }] = [watch, this.#served]
     if (question._tag === "AwaitRun") return this.#canAwait(watch, question) ? undefined : { _tag: "Stopped" }
     if (log === undefined) return { _tag: "UnknownClass" }
-    const refusal = refusalOf(watch, this.#options, this.#served)
+    const refusal = refusalOf(watch, this.#options)
     if (refusal !== undefined) return refusal
     if (question._tag === "Locate")
       return { _tag: "Position", position: nearestPositionOf(log, type, question.number) }

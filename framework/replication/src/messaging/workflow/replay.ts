@@ -5,6 +5,7 @@ import {
   type ExecutionOutput,
   formatRunId,
   methodUnder,
+  rulesOfNewRun,
   type RecordedStep,
   WorkflowExecution,
   type WorkflowRules,
@@ -70,9 +71,8 @@ export function replayRun(
   onStep?: StepListener,
 ): LiveRun | string {
   const events = eventsOf(run.history)
-  const hasValues = code.definitions.get(run.type)?.values.isDeclared === true
-  const rulesOfNewRun = hasValues ? workflowRulesOf(SEMANTICS_VERSION) : entryRules
-  const rules = events.length === 0 ? rulesOfNewRun : rulesOfHistory(events)
+  const rules =
+    events.length === 0 ? rulesOfNewRun(entryRules, code.definitions.get(run.type)) : rulesOfHistory(events)
   let result: LiveRun | string = ""
   determinismGuard.withoutConsole(() =>
     determinismGuard.silently(() => {

@@ -5,7 +5,6 @@ import {
   type Action,
   type CommandObserver,
   copyOfActor,
-  valueFormOf,
   decodeSettled,
   failureOutcome,
   formatRunId,
@@ -44,9 +43,7 @@ import {
   withoutErrorMark,
   LEGACY_FORM,
   NO_VALUES,
-  clientReads,
   hasWireTags,
-  makeOutcomeBare,
   type ValueForm,
 } from "@lockstep/core"
 import {
@@ -284,11 +281,10 @@ export class WorkflowEngine implements WorkflowHooks {
     }
     if (isCancel) this.#cancel(token)
     else if (run.state === "suspended") this.#update(token, () => undefined)
-    const [current, start] = [this.#outbox.runs.get(token) ?? run, writer.length]
+    const current = this.#outbox.runs.get(token) ?? run
     // Unless the result needs more, the status keeps the form on which replicas of all versions vote.
     const isExact = !isOpen(current) && hasWireTags(Buffer.from(current.detail, "latin1"))
     writeStatus(writer, runStatusOf(current, group), isExact ? NO_VALUES.wire : LEGACY_FORM)
-    if (!clientReads(client, "Values")) makeOutcomeBare(writer, start)
     return true
   }
 
@@ -526,8 +522,7 @@ export class WorkflowEngine implements WorkflowHooks {
         let copy: object | undefined
         return (actor ??= current && {
           current,
-          copy: () =>
-            (copy ??= copyOfActor(target.definition, current, valueFormOf(target.definition, target.rules))),
+          copy: () => (copy ??= copyOfActor(target.definition, current, target.definition.form)),
         })
       },
       replay: (run) => replayRun(run, this.#options, workflowRulesOf(this.#entry.semantics)),

@@ -31,9 +31,8 @@ const digests = list(pair(varint, varint))
 export const LeaderlessPeerMessage = union(WireFormatByte.LeaderlessPeer, {
   /**
    * Broadcast twice a second. `ahead` lists the replicas whose clocks are too far ahead of the sender's.
-   * `foreign` counts the actors that the sender holds but does not own. The sender also lists itself in
-   * `ahead`, as many times as its `CounterResetSupport` says; earlier versions of Lockstep neither send nor
-   * read that.
+   * `foreign` counts the actors that the sender holds but does not own. `run` starts with `HEARTBEAT_MARK`, and the
+   * sender also lists itself twice in `ahead`.
    */
   Heartbeat: {
     run: text,

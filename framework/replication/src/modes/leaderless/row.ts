@@ -154,7 +154,6 @@ export class Row {
    * have. Throws Malformed if the update cannot be decoded.
    */
   joined(update: Uint8Array): Row | undefined {
-    if (update[0] === RowUpdateKind.OldDelta) return undefined
     if (this.hasVersionOf(update)) return this
     const theirs = decodeVersionOfUpdate(update)
     if (this.version.covers(theirs)) return this

@@ -6,23 +6,13 @@ import { VersionVector, versionVector, writerId } from "../../crdt/version.ts"
 // actor has its own vector, because replicas hold different actors. Rows with the same version have the same
 // bytes.
 
+/** The numbers 0 and 2 have had other meanings between peers, and must not be reused. */
 export const RowUpdateKind = {
-  /**
-   * An update that carries only a version vector and no row data. Sent by older replicas that support only
-   * version 1 of the data format.
-   */
-  Version: 0,
   /** A full row: the actor's clock and its document. */
   Row: 1,
   /**
-   * A delta from an older replica that uses version 1 of the data format. The receiver never applies such a
-   * delta, and requests the full row instead.
-   */
-  OldDelta: 2,
-  /**
    * An update that carries a version vector and the deltas that produce that version. The list of deltas is
-   * empty if the sender only announces its version. An older replica that supports only version 1 of the data
-   * format ignores the deltas and requests the full row.
+   * empty if the sender only announces its version.
    */
   Deltas: 3,
 } as const

@@ -44,8 +44,7 @@ const PeerMessage = union(WireFormatByte.MultiMasterPeer, {
   /**
    * A replica's periodic progress report to its peers. `seen` is the version vector of the records on the
    * sender's disk. `heard` maps each other member of the group to the latest incarnation of that member that
-   * the sender knows. The sender's own entry holds its `CounterResetSupport` instead; earlier versions of Lockstep
-   * neither send nor read that entry.
+   * the sender knows. The sender's own entry holds `HEARTBEAT_MARK` and a constant instead.
    */
   Seen: {
     run: text,

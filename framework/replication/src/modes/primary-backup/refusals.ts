@@ -1,5 +1,5 @@
 import { type ExecutionRequest, type ExecutionResult, unexecutedOutcome } from "@lockstep/actor"
-import { ByteWriter, downgradeOutcomeForOldClient, writeRefusedOutcome } from "@lockstep/core"
+import { ByteWriter, writeRefusedOutcome } from "@lockstep/core"
 
 /** Number of recent refusals that are remembered. */
 const REFUSED_MAX = 4096
@@ -35,13 +35,11 @@ export const ALREADY_REFUSED: BatchRefusal = {
  * Returns the result of an execution that a split no longer waits for. A call fails for good, because its I/O may have
  * happened. A message stays in the inbox, and its handler runs again.
  */
-export function interruptedResultOf({ token, client, commands }: ExecutionRequest): ExecutionResult {
+export function interruptedResultOf({ token, commands }: ExecutionRequest): ExecutionResult {
   const writer = new ByteWriter(256)
   for (const { message } of commands) {
-    const start = writer.length
     if (message !== undefined) writeRefusedOutcome(writer, "Postponed", "")
     else writer.raw(unexecutedOutcome("Interrupted", INTERRUPTED_BY_SPLIT))
-    downgradeOutcomeForOldClient(writer, start, client)
   }
   return { token, outcomes: writer.take(), rows: [] }
 }

@@ -49,8 +49,7 @@ export const ClientRequest = union(WireFormatByte.PrimaryBackupCall, {
   ExecuteAgain: { client, term: varint, copy: varint, envelope: remainingBytes },
   /**
    * Asks the primary to cancel the batch, because the caller's deadline is near. If the batch has not started
-   * executing, the primary refuses the batch and any later duplicate. Replicas of older versions of Lockstep
-   * ignore this request.
+   * executing, the primary refuses the batch and any later duplicate.
    */
   Withdraw: { client, term: varint, envelope: remainingBytes },
 })

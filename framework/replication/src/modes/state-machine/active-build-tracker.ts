@@ -1,4 +1,4 @@
-import { holdsWhileMixedUnder, OUTBOX_CLASS, splitsUnder } from "@lockstep/actor"
+import { OUTBOX_CLASS } from "@lockstep/actor"
 import {
   type Attestation,
   type Build,
@@ -11,6 +11,7 @@ import {
   areClassVersionsEqual,
   Malformed,
   readBuild,
+  repeatsBuild,
   ReplicaId,
   type Roster,
   type BuildAnnouncementEntry,
@@ -19,6 +20,7 @@ import {
   semanticsVersionOf,
 } from "@lockstep/core"
 import { CheckpointAttestationTally, type StableCheckpoint } from "./attestation-tally.ts"
+import { beginsWithBuildUnder, confirmsAgain, holdsWhileMixed } from "./earlier/rules.ts"
 import { type StateMachineEnvelope } from "./entries.ts"
 import { canSucceed, changesVersions } from "./succession.ts"
 
@@ -28,9 +30,6 @@ import { canSucceed, changesVersions } from "./succession.ts"
  * least f+1 voters run the active build. The time is measured by log timestamps.
  */
 const SETTLED_NS = 600_000_000_000n
-
-/** The version of the execution rules from which logs begin with a build. */
-const BEGINS_WITH_BUILD_SINCE = 4
 
 export interface TrackedLog {
   readonly votes: number
@@ -72,7 +71,7 @@ interface BuildAnnouncement {
  *
  * A new build takes over from the last certified checkpoint. Results that the old build computed after that
  * checkpoint were never sent, and are discarded. The new build therefore cannot contradict a result that a
- * caller has seen.
+ * caller has seen. After a crash, callers may have seen later results. Only a build that repeats them takes over then.
  *
  * The first build becomes active once f+1 voters run it, and nothing is answered before its first certificate. A
  * log that an earlier version of Lockstep has created needs every voter, because its replicas may not support this
@@ -113,7 +112,7 @@ export class ActiveBuildTracker {
    * execution rules under which the log was created.
    */
   constructor({ votes, roster, semantics }: TrackedLog) {
-    this.beginsWithBuild = semantics >= BEGINS_WITH_BUILD_SINCE
+    this.beginsWithBuild = beginsWithBuildUnder(semantics)
     this.#votes = votes
     this.#roster = roster
     this.#certificates = this.#newCertificates()
@@ -138,6 +137,12 @@ export class ActiveBuildTracker {
    */
   get isProvisional(): boolean {
     return this.beginsWithBuild && this.#stated !== undefined && this.#answered + this.#certifiedSeq === 0
+  }
+
+  /** The last position whose result the previous build may have released. */
+  get releasedBefore(): number {
+    const { since = 0, at = 0 } = this.#stated ?? {}
+    return this.#answered < at ? Math.max(since, this.#answered) : since
   }
 
   /** Whether replicas must take a checkpoint at this entry. */
@@ -229,8 +234,8 @@ export class ActiveBuildTracker {
       return envelope?._tag === "BuildAnnouncement" ? this.#begin(seq, timeNs) : undefined
     // A messaging entry sends messages as a call does, so a new build must not execute it again either.
     const isMessaging = envelope?._tag === "Messaging" && this.#stated.build.classes.has(OUTBOX_CLASS.type)
-    const isSplit = envelope?._tag === "Split" && splitsUnder(semanticsVersionOf(this.#stated.build))
-    if (envelope?._tag === "Batch" || envelope?._tag === "Opening" || isMessaging || isSplit) {
+    const isCall = envelope?._tag === "Batch" || envelope?._tag === "Opening"
+    if (isCall || isMessaging || envelope?._tag === "Split") {
       if (!this.#hasEnded) this.#lastCall = seq
     } else if (envelope?._tag === "Attestation") this.#attest(envelope)
     else if (envelope?._tag === "AbandonBuild" && envelope.answered === this.#answered)
@@ -241,15 +246,15 @@ export class ActiveBuildTracker {
   /**
    * Handles a checkpoint that is taken before the first build is active. Such a checkpoint holds no
    * announcements, so a replica that restarts from it would miss an activation that rests on earlier ones. The
-   * voters must therefore confirm again. Builds of execution rules 3 and earlier do so only if they have messaging.
+   * voters must therefore confirm again.
    * Returns true if a confirmation was withdrawn.
    */
   withdrawConfirmations(): boolean {
     if (this.#stated !== undefined) return false
     let isWithdrawn = false
     for (const [replica, announcement] of this.#announcements) {
-      const isEarlier = semanticsVersionOf(announcement.build) < 4
-      if (isEarlier && !announcement.build.classes.has(OUTBOX_CLASS.type)) continue
+      if (!confirmsAgain(announcement.build)) continue
+      const isEarlier = !beginsWithBuildUnder(semanticsVersionOf(announcement.build))
       isWithdrawn ||= announcement.isConfirmed
       // A restarted replica cannot tell which later announcements are stale, so none may count as stale.
       this.#announcements.set(replica, {
@@ -324,7 +329,7 @@ export class ActiveBuildTracker {
       return announcement?.isLeaving === false ? announcement.build : []
     })
     const isHeld = (build: Build): boolean =>
-      this.beginsWithBuild && semanticsVersionOf(build) >= BEGINS_WITH_BUILD_SINCE
+      this.beginsWithBuild && beginsWithBuildUnder(semanticsVersionOf(build))
     const build = running.find(
       (one) =>
         running.filter((other) => isSameBuild(other, one)).length >=
@@ -359,8 +364,8 @@ export class ActiveBuildTracker {
   #settle(seq: number, timeNs: bigint): BuildActivation | undefined {
     const certified = this.#certifiedSeq
     if (certified >= this.#mark) this.#mark = 0
-    const successor = certified >= this.#answered ? this.#successor() : undefined
-    if (successor !== undefined) {
+    const successor = this.#successor()
+    if (successor !== undefined && (certified >= this.#answered || this.#mayRepeat(successor))) {
       const before = this.#stated?.build
       const isUpgrade = before !== undefined && changesVersions(before, successor)
       this.#certificates.adopt(this.#roster.voters)
@@ -379,6 +384,20 @@ export class ActiveBuildTracker {
   }
 
   /**
+   * Whether a successor may take over although no certificate covers the last answers. `#answered` stays as it is, so
+   * that no third build takes over before one does.
+   *
+   * Replicas of the active build may not know this rule, and go on executing. They must therefore be too few to certify
+   * a checkpoint, and so to release a further result.
+   */
+  #mayRepeat(successor: Build): boolean {
+    const active = this.#stated?.build
+    if (active === undefined || this.#certifiedSeq === 0 || !repeatsBuild(successor, active)) return false
+    const isLeft = (voter: ReplicaId): boolean => isSameBuild(this.#announcements.get(voter)?.build, active)
+    return this.#roster.voters.filter(isLeft).length < this.#votes
+  }
+
+  /**
    * Whether a voter that runs another build keeps replies waiting. Otherwise one kill would leave results that only
    * the old build can certify. Replicas of earlier rules derive this state too, so one of them keeps all to its rule.
    */
@@ -386,7 +405,7 @@ export class ActiveBuildTracker {
     const active = this.#stated?.build
     if (active === undefined || this.runningBuilds.every((build) => isSameBuild(build, active))) return false
     const builds = [active, ...Array.from(this.#announcements.values(), ({ build }) => build)]
-    return builds.every((build) => holdsWhileMixedUnder(semanticsVersionOf(build)))
+    return builds.every(holdsWhileMixed)
   }
 
   /**

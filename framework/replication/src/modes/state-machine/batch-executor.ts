@@ -11,7 +11,7 @@ import {
   type ResolvedMethod,
   type ArrivingCall,
   isMisplaced,
-  screenCall,
+  outcomeFilterOf,
   VALUES_METHOD,
 } from "@lockstep/actor"
 import {
@@ -31,12 +31,15 @@ import {
   VOTE_TRACE_SPAN_IDS_MAX,
   type VoteTraceSpanIds,
   writeRefusedOutcome,
+  isOutdatedClient,
+  OUTDATED_CLIENT,
   ownCopyOf,
   readerOf,
 } from "@lockstep/core"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { CallerRateLimiter } from "../../replica/caller-rate-limiter.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
+import { refusesOutdatedClients } from "./earlier/rules.ts"
 import { type ExecutionGate } from "./execution-gate.ts"
 import type { SplitTracker } from "../../split/tracker.ts"
 
@@ -45,7 +48,15 @@ import type { SplitTracker } from "../../split/tracker.ts"
 /** A batch's remaining commands are postponed once it has written this many bytes of pages. */
 const BATCH_PAGE_BYTES_MAX = 32 * 1024 * 1024
 
-type ReusedCall = { -readonly [Field in keyof ArrivingCall]: ArrivingCall[Field] }
+type Reused<Fields> = { -readonly [Field in keyof Fields]: Fields[Field] }
+
+/** The objects that all commands of a batch share. Nothing reads them after a command has ended. */
+interface RunningBatch {
+  readonly batch: Batch
+  readonly call: Reused<ArrivingCall>
+  readonly position: Reused<CommandPosition>
+  readonly stopwatch: Stopwatch | undefined
+}
 
 /**
  * Executes the log entries that contain a batch of commands or a request to open a session. Each batch is
@@ -120,9 +131,8 @@ export class BatchExecutor {
   }
 
   /**
-   * Applies an entry that replaces the rate limits. Returns false if the entry is ignored. The entry counts
-   * only if a replica of an earlier version of Lockstep would accept it as the successor of `current`, and so
-   * stop there.
+   * Applies an entry that replaces the rate limits. Returns false if the entry is ignored. The entry has the form
+   * of a schema, and counts only if that could succeed `current`.
    */
   setRateLimits({ schema, rateLimits }: RateLimitsEntry, source: string, current: Schema): boolean {
     if (schemaRejectionReason(schema, { source, current }) !== undefined) return false
@@ -162,10 +172,10 @@ export class BatchExecutor {
 
   /** Whether a call names an actor of another partition. */
   isForeign(target: ResolvedMethod, { key }: BatchCommand): boolean {
-    const [{ ownership }, { definition, member, rules }] = [this.#split, target]
+    const [{ ownership }, { definition, member }] = [this.#split, target]
     if (ownership === undefined) return false
     const isStored = this.#actors.isResident(target, key)
-    return isMisplaced({ type: definition.type, key, member: member.name, rules, isStored }, ownership)
+    return isMisplaced({ type: definition.type, key, member: member.name, isStored }, ownership)
   }
 
   #apply(batch: Batch, semantics: number, isReplayed: boolean): StoredBatchResult {
@@ -179,12 +189,11 @@ export class BatchExecutor {
     const nowMs = this.#nowMs
     const targets = batch.methods.map(({ type, member }) => this.#actors.find(type, member, semantics))
     const { client: caller, session, number } = batch
-    // These objects are reused for all commands: nothing reads them after a command ends.
-    const call: ReusedCall = {
+    const call: RunningBatch["call"] = {
       type: "",
       key: "",
       member: "",
-      rules: undefined,
+      definition: undefined,
       isStored: false,
       caller,
       throttle: this.#throttleOf(caller, isReplayed),
@@ -192,7 +201,7 @@ export class BatchExecutor {
       gate: this.#gate,
     }
     const [outbox, log, seq] = [this.#outbox, this.#log, this.#cursor.seq]
-    const position = {
+    const position: RunningBatch["position"] = {
       log,
       seq,
       index: 0,
@@ -205,10 +214,13 @@ export class BatchExecutor {
       observer,
       facts: this.#facts,
       hasOpenRuns: false,
-      backlog: undefined as string | undefined, // set for each command
-      recurringTimers: undefined as ReadonlyArray<string> | undefined, // set with `backlog`
+      backlog: undefined,
+      recurringTimers: undefined,
     }
     observer?.batchBegins?.(this.#cursor.seq, nowMs)
+    const isRefused = isOutdatedClient(caller) && refusesOutdatedClients(semantics)
+    const filter = outcomeFilterOf(semantics, caller)
+    const shared = { batch, call, position, stopwatch }
     let spans: Map<number, string> | undefined
     for (let index = 0; index < batch.commands.length; index++) {
       if (writer.length >= room || pages.writtenBytes >= pageBytesEnd) {
@@ -217,52 +229,12 @@ export class BatchExecutor {
       }
       const command = batch.commands[index] as BatchCommand // the index is in bounds
       const target = targets[command.method] as ResolvedMethod | "UnknownActor" | "UnknownMethod" // the decoder checked the index
-      // A probe is not the caller's call, and costs no more than its refusal would.
-      if (typeof target === "object" && target.member === VALUES_METHOD) {
-        this.#actors.execute(writer, target, command, position)
-        continue
-      }
-      this.#describe(call, batch, command, target)
-      const refusal = screenCall(call)
-      if (typeof target === "string") {
-        if (refusal === undefined) this.#answerUnhosted(batch, command, target)
-        else writeRefusedOutcome(writer, refusal.reason, refusal.detail)
-        continue
-      }
-      if (refusal !== undefined) {
-        this.#actors.refuse(writer, refusal, target, command, position)
-        continue
-      }
-      position.backlog =
-        outbox?.overloadOf(target.definition) ?? outbox?.runLimitOf(target.definition, target.member)
-      if (position.backlog !== undefined)
-        position.recurringTimers = outbox?.recurringTimersOf({
-          type: target.definition.type,
-          key: command.key,
-        })
-      position.index = index
-      position.hasOpenRuns =
-        outbox !== undefined && outbox.runs.hasOpen({ type: target.definition.type, key: command.key })
-      position.number = batch.number + index
-      const trace = observer && commandTraceOf(batch, command)
-      const { definition, member } = target
-      const lap = stopwatch?.start()
       const start = writer.length
-      if (
-        observer === undefined ||
-        !isObserved(observer, definition.type, command.key, member.name, trace, nowMs)
-      ) {
-        const actions = this.#actors.execute(writer, target, command, position)
-        if (mayHaveActions(target)) this.#record(batch, command, target, actions)
-        lap?.(definition.type, member, writer.view().subarray(start))
-        continue
-      }
-      const observation = this.#observe(observer, trace ?? "", { batch, target, command, position })
-      lap?.(definition.type, member, writer.view().subarray(start))
-      observation.end(writer.view().subarray(start))
-      if (!isNamed(observation.span)) continue
-      spans ??= new Map()
-      if (spans.size < VOTE_TRACE_SPAN_IDS_MAX) spans.set(index, observation.span)
+      const span = isRefused
+        ? writeRefusedOutcome(writer, "InvalidArgument", OUTDATED_CLIENT)
+        : this.#applyCommand(shared, index, command, target)
+      filter?.(writer, start, target)
+      if (isNamed(span) && (spans ??= new Map()).size < VOTE_TRACE_SPAN_IDS_MAX) spans.set(index, span)
     }
     this.#executed += batch.commands.length
     const answer = this.#resultAtCursor(
@@ -274,6 +246,48 @@ export class BatchExecutor {
     if (spans !== undefined) this.#spans.set(answer, spans)
     observer?.batchEnds?.(answer.outcomes, answer.count)
     return answer
+  }
+
+  /** Admits and executes one command, and writes its outcome. Returns the id of its span, if it has one. */
+  #applyCommand(
+    { batch, call, position, stopwatch }: RunningBatch,
+    index: number,
+    command: BatchCommand,
+    target: ResolvedMethod | "UnknownActor" | "UnknownMethod",
+  ): string | void {
+    const writer = this.#outcomes
+    const outbox = this.#outbox
+    const { observer, nowMs } = position
+    // A probe is not the caller's call, and costs no more than its refusal would.
+    if (typeof target === "object" && target.member === VALUES_METHOD)
+      return void this.#actors.execute(writer, target, command, position)
+    this.#describe(call, batch, command, target)
+    const refusal = this.#actors.admission.screen(call)
+    if (typeof target === "string")
+      return refusal === undefined
+        ? this.#answerUnhosted(batch, command, target)
+        : writeRefusedOutcome(writer, refusal.reason, refusal.detail)
+    if (refusal !== undefined) return this.#actors.refuse(writer, refusal, target, command, position)
+    const { definition, member } = target
+    const { key } = command
+    position.backlog = outbox?.overloadOf(definition) ?? outbox?.runLimitOf(definition, member)
+    if (position.backlog !== undefined)
+      position.recurringTimers = outbox?.recurringTimersOf({ type: definition.type, key })
+    position.index = index
+    position.hasOpenRuns = outbox !== undefined && outbox.runs.hasOpen({ type: definition.type, key })
+    position.number = batch.number + index
+    const trace = observer && commandTraceOf(batch, command)
+    const lap = stopwatch?.start()
+    const start = writer.length
+    if (observer === undefined || !isObserved(observer, definition.type, key, member.name, trace, nowMs)) {
+      const actions = this.#actors.execute(writer, target, command, position)
+      if (mayHaveActions(target)) this.#record(batch, command, target, actions)
+      return lap?.(definition.type, member, writer.view().subarray(start))
+    }
+    const observation = this.#observe(observer, trace ?? "", { batch, target, command, position })
+    lap?.(definition.type, member, writer.view().subarray(start))
+    observation.end(writer.view().subarray(start))
+    return observation.span
   }
 
   /** Returns undefined for a caller without a rate limit. */
@@ -290,7 +304,7 @@ export class BatchExecutor {
 
   /** The built-in methods of runs have no resolved `target`. */
   #describe(
-    call: ReusedCall,
+    call: RunningBatch["call"],
     { methods }: Batch,
     { method, key }: BatchCommand,
     target: ResolvedMethod | string,
@@ -299,13 +313,13 @@ export class BatchExecutor {
     call.type = isHosted ? target.definition.type : (methods[method]?.type ?? "")
     call.key = key
     call.member = isHosted ? target.member.name : ""
-    call.rules = isHosted ? target.rules : undefined
+    call.definition = isHosted ? target.definition : undefined
     call.isStored = isHosted && call.ownership !== undefined && this.#actors.isResident(target, key)
   }
 
   /**
-   * Executes a command inside a tracing span. This is a separate method for performance: a closure inside the
-   * loop of `#apply` would cause an allocation for every command, including untraced commands.
+   * Executes a command inside a tracing span. This is a separate method for performance: a closure inside
+   * `#applyCommand` would cause an allocation for every command, including untraced commands.
    */
   #observe(
     observer: CommandObserver,
@@ -360,7 +374,7 @@ function mayHaveActions({ definition, member }: ResolvedMethod): boolean {
   return definition.messaging || member.transaction !== undefined
 }
 
-function isNamed(span: string | undefined): span is string {
+function isNamed(span: string | void): span is string {
   return span !== undefined && span.length > 0 && span.length <= SPAN_ID_LENGTH_MAX
 }
 

@@ -6,7 +6,7 @@ import {
   commandIdentityOf,
   isObserved,
   type PartitionFacts,
-  screenCall,
+  answersRefusedMessages,
   type Stopwatch,
 } from "@lockstep/actor"
 import { ByteWriter, sliceOf, invariant } from "@lockstep/core"
@@ -78,13 +78,13 @@ export class MessageExecutor {
         actions: undefined,
         failure: { code: target, detail: `this group hosts no ${type}/${member}` },
       }
-    const refusal = screenCall({
+    const refusal = this.#actors.admission.screen({
       type,
       key,
       member,
       caller: "",
       message,
-      rules: target.rules,
+      definition: target.definition,
       gate: this.#gate,
     })
     const { routes } = this.#outbox
@@ -109,9 +109,11 @@ export class MessageExecutor {
     if (refusal !== undefined) {
       this.#actors.refuse(writer, refusal, target, command, position)
       const outcome = writer.view()
-      // Without an outcome, a step takes the refusal for an error that its callee has thrown.
-      const isAnswered = target.rules.answersEveryRepetition
-      return { actions: undefined, failure: failureOf(outcome), ...(isAnswered && { outcome }) }
+      return {
+        actions: undefined,
+        failure: failureOf(outcome),
+        ...(answersRefusedMessages(target) && { outcome }),
+      }
     }
     const execute = (): ReadonlyArray<Action> | undefined =>
       this.#actors.execute(writer, target, command, position)

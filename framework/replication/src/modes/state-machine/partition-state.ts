@@ -1,13 +1,4 @@
-import {
-  type ActorTable,
-  OUTBOX_CLASS,
-  type PartitionFacts,
-  usesMessaging,
-  checkpointsEarlyUnder,
-  votesOnStuckCalls,
-  sharesQuarantinesUnder,
-  splitsUnder,
-} from "@lockstep/actor"
+import { type ActorTable, OUTBOX_CLASS, type PartitionFacts, usesMessaging } from "@lockstep/actor"
 import {
   type Attestation,
   type Batch,
@@ -31,6 +22,7 @@ import type { BuildActivation } from "./active-build-tracker.ts"
 import { BatchExecutor } from "./batch-executor.ts"
 import { BuildCutover } from "./build-cutover.ts"
 import type { Checkpointer, CheckpointHeader } from "./checkpoint.ts"
+import { votesOnStuckCalls } from "./earlier/rules.ts"
 import { STATE_MACHINE_ENTRIES, type StateMachineEnvelope } from "./entries.ts"
 import { StateMachineMessaging } from "./messaging.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
@@ -275,11 +267,7 @@ export class PartitionState {
 
   /** Whether an `EarlyCheckpoint` entry from this writer counts. */
   mayAskForCheckpoint(source: string): boolean {
-    const { voters } = this.voter.roster
-    return (
-      checkpointsEarlyUnder(this.#semantics) &&
-      voters.some((replica) => replicaSource({ replica }) === source)
-    )
+    return this.voter.roster.voters.some((replica) => replicaSource({ replica }) === source)
   }
 
   #apply(
@@ -335,13 +323,10 @@ export class PartitionState {
         this.gate.lift(this.#cursor.timeNs)
         return DONE
       case "QuarantineRequest":
-        if (!this.executes) return DONE
-        if (!sharesQuarantinesUnder(this.#semantics)) return REJECTED
-        this.gate.requests.count(envelope, this.voter)
+        if (this.executes) this.gate.requests.count(envelope, this.voter)
         return DONE
       case "Split":
-        if (!this.executes) return DONE
-        return splitsUnder(this.#semantics) ? this.#split(envelope.command, isReplayed, outputs) : REJECTED
+        return this.executes ? this.#split(envelope.command, isReplayed, outputs) : DONE
       case "Unknown":
         return this.executes ? REJECTED : DONE
     }

@@ -1,4 +1,4 @@
-import { classQuarantinesOf, type QuarantinedMethod, sharesQuarantinesUnder } from "@lockstep/actor"
+import { classQuarantinesOf, type QuarantinedMethod } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
 import type { ReplicaOutput } from "../../protocol/mode.ts"
 import { STATE_MACHINE_ENTRIES } from "./entries.ts"
@@ -27,12 +27,12 @@ export class QuarantineRequester {
 
   /** A replica that is `"behind"` may hold a quarantine that has been lifted since. */
   step(standing: "current" | "behind", outputs: Array<ReplicaOutput>): void {
-    const { gate, voter, cutover } = this.#state
+    const { gate, voter } = this.#state
     const methods = standing === "current" ? gate.quarantine.methods : NONE
     if (methods !== this.#shared) outputs.push({ _tag: "ShareQuarantine", methods: (this.#shared = methods) })
     if (!this.#isDue || standing === "behind") return
     this.#isDue = false
-    if (!voter.mayVote || !sharesQuarantinesUnder(cutover.semantics)) return
+    if (!voter.mayVote) return
     // A lift reaches the partitions one after the other, and the last one must not undo it.
     for (const wanted of classQuarantinesOf(this.#received, gate.liftedMs)) {
       const request = { ...wanted, replica: this.#replica }

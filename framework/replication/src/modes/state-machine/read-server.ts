@@ -7,6 +7,7 @@ import {
   ByteWriter,
   commandTraceOf,
   decodeEnvelope,
+  isOutdatedClient,
   unlessMalformed,
   writeRefusedOutcome,
 } from "@lockstep/core"
@@ -84,9 +85,11 @@ export class ReadServer {
     let bytes = 0
     for (const read of this.#reads.splice(0)) {
       const { batch } = read
-      // Only the log can count calls against a rate limit.
-      const isLimited = this.#state.execution.limiter.budgetOfClient(batch.client) !== undefined
-      if (releasedUpTo === undefined || seq > releasedUpTo || isLimited) this.#reply(batch, [], outputs)
+      // Only the log counts calls against a rate limit, and refuses outdated clients.
+      const needsLog =
+        this.#state.execution.limiter.budgetOfClient(batch.client) !== undefined ||
+        isOutdatedClient(batch.client)
+      if (releasedUpTo === undefined || seq > releasedUpTo || needsLog) this.#reply(batch, [], outputs)
       else if (seq >= read.atLeast) this.#reply(batch, batch.commands, outputs)
       else if (
         read.ticks < 2 &&

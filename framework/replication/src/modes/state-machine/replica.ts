@@ -171,7 +171,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       waits: this.#reportedWaitReason,
       build: this.#cutover.status,
       semantics: this.#cutover.semantics,
-      hasLoadedErased: this.#state.executes ? actors.hasLoadedErased : undefined,
+      hasLoadedErased: this.#state.executes ? actors.erasures.hasLoaded : undefined,
       // A replica that waits for a verdict could not see its own announcement. Any other first completes its
       // checkpoint, against which the next build checks its classes.
       mayLeave: stuck !== undefined || (this.#cutover.mayLeave && !this.#checkpoints.isTaking),
@@ -730,7 +730,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   #persist(complete: ReadonlyArray<CheckpointChanges>, outputs: Array<ReplicaOutput>): void {
     for (const changes of complete) {
       invariant(changes.seq <= this.#cursor.seq, "a checkpoint covers only entries that have been applied")
-      this.#persists.add({ _tag: "Persist", changes, erased: this.#state.actors.takeErased() }, outputs)
+      this.#persists.add({ _tag: "Persist", changes, erased: this.#state.actors.erasures.take() }, outputs)
       this.#attest(this.#checkpoints.attestation(changes.seq), outputs)
     }
     if (complete.length > 0) this.#handleAttestationResult(this.#checkpoints.compare(), outputs)

@@ -2,7 +2,6 @@ import { type ActorContext, Command, KEYS_CALL_KEY, KEYS_METHOD, Query, Replicat
 import { encode, type ReplicaId, sliceOf } from "@lockstep/core"
 import { decodeRecord, type ReplicaOutput } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
-import { decodeMessage, encodeAcknowledgement } from "../../../src/modes/primary-backup/message.ts"
 import { Call, value } from "../../harness/call.ts"
 import { type Group, LinkedGroups, SYNCHRONOUS } from "./linked-groups.ts"
 
@@ -96,34 +95,6 @@ describe("deletion at a primary", () => {
       [0x53, 1],
       [0x54, 1],
     ])
-  })
-
-  it("is refused until a replica of an earlier release has been upgraded, even while that replica is down", () => {
-    const world = new LinkedGroups({ near: Secret })
-    const { near } = world
-    const [old = near.leader] = near.backups
-    near.call("keep", "a", "text")
-    near.stop(old)
-    const last = near.seen.peerMessages
-      .map(({ bytes }) => decodeMessage(bytes))
-      .findLast((one) => one?._tag === "Acknowledgement")
-    if (last === undefined) throw new Error("no backup has acknowledged")
-    world.advance(1000)
-    near.tell(near.leader, {
-      _tag: "Peer",
-      from: old,
-      bytes: encodeAcknowledgement({ ...last, term: 0, incarnation: "earlier" }),
-    })
-    world.advance(1000)
-    expect(near.call("forget", "a").outcome).toMatchObject({
-      _tag: "Refused",
-      detail: expect.stringContaining(`Upgrade ${old}`),
-    })
-    expect(value(near.call("read", "a"))).toBe("text")
-    near.start(old)
-    world.advance(500)
-    near.call("forget", "a")
-    expect(keysOf(near)).toEqual([])
   })
 })
 

@@ -1,7 +1,7 @@
 import { ReplicaId } from "@lockstep/core"
 import { primaryBackup, type PrimaryBackupOptions } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
-import { decodeMessage, encodeAcknowledgement } from "../../../src/modes/primary-backup/message.ts"
+import { decodeMessage } from "../../../src/modes/primary-backup/message.ts"
 import { value } from "../../harness/call.ts"
 import { Cluster } from "../../harness/cluster.ts"
 import { LOG } from "../../harness/network.ts"
@@ -54,18 +54,8 @@ describe("an idle primary", () => {
     }
   })
 
-  it("renews in the log if it has no backup, or one of an earlier release", () => {
+  it("renews in the log if it has no backup", () => {
     expect(entriesDuring(idleGroup({ replication: "synchronous", replicas: 1 }).group, 1000)).toBe(4)
-    const { group, primary, backup } = idleGroup()
-    group.stop(backup)
-    group.advance(1000)
-    const greeting = { incarnation: "earlier+de", term: 0, position: 0, received: 0, log: 0, clock: 0 }
-    group.tell(primary, {
-      _tag: "Peer",
-      from: backup,
-      bytes: encodeAcknowledgement({ ...greeting, leaving: false }),
-    })
-    expect(entriesDuring(group, 1000)).toBe(4)
   })
 
   it("is replaced if it has lost the log", () => {

@@ -260,10 +260,10 @@ describe("a planned hand-over", () => {
   })
 
   /** Sends a call that reaches the first primary only when the test delivers it. */
-  function callInTransit(mode: ReplicationMode, marks = CLIENT_CAPABILITY_MARKS) {
+  function callInTransit(mode: ReplicationMode) {
     const started = startGroup(mode)
     const { group, primary } = started
-    group.renewClient(undefined, `c${marks}0`)
+    group.renewClient(undefined, `c${CLIENT_CAPABILITY_MARKS}0`)
     group.call("add", "a", 1)
     group.network.isSlow = (to) => to === primary
     return { ...started, call: group.call("add", "a", 1) }
@@ -288,13 +288,6 @@ describe("a planned hand-over", () => {
     group.advance(300)
     expect(group.term()).toMatchObject({ term: 3, primary: to })
     group.network.cut.clear()
-    group.advance(2000)
-    expect(call.error).toMatchObject({ _tag: "OutcomeUnknown", message: expect.stringMatching(/no record/) })
-  })
-
-  it("sends a client of 0.1.0 only replies that it can read", () => {
-    const { group, primary, first, call } = callInTransit(synchronous, "rq")
-    group.tell(primary, { _tag: "HandOver", to: first })
     group.advance(2000)
     expect(call.error).toMatchObject({ _tag: "OutcomeUnknown", message: expect.stringMatching(/no record/) })
   })

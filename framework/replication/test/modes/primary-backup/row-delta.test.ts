@@ -3,7 +3,6 @@ import { encode, encodeState, Malformed, sliceOf } from "@lockstep/core"
 import { primaryBackup } from "@lockstep/replication"
 import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { decodeMessage, encodeAcknowledgement } from "../../../src/modes/primary-backup/message.ts"
 import { hasDeltas } from "../../../src/modes/primary-backup/record.ts"
 import { applyDelta, createDelta } from "../../../src/modes/primary-backup/row-delta.ts"
 import { Call, value } from "../../harness/call.ts"
@@ -113,36 +112,5 @@ describe("a large actor at a primary", () => {
       expect([hasDeltas(lastRecordOf(near)), statesOf(near)]).toEqual([true, 1])
     }
     expect(value(near.call("said", "a"))).toBe("abcdefghijklmnopqrst!!!")
-  })
-
-  it("reaches a backup of an earlier release in a checkpoint and in whole rows", () => {
-    const { near } = new LinkedGroups({ near: Room })
-    const [old = near.leader] = near.backups
-    near.stop(old)
-    near.advance(1000)
-    say(near, "abc")
-    const carryOut = near.carryOut.bind(near)
-    near.carryOut = (node, output) => {
-      if (output._tag !== "SendToPeer") return carryOut(node, output)
-      const message = decodeMessage(output.bytes)
-      if (output.to === old && message?._tag === "Ship" && message.records.some(hasDeltas)) return
-      carryOut(node, output)
-    }
-    const greeting = {
-      incarnation: "earlier+de",
-      term: 0,
-      position: 0,
-      received: 0,
-      log: 0,
-      clock: 0,
-      leaving: false,
-    }
-    near.tell(near.leader, { _tag: "Peer", from: old, bytes: encodeAcknowledgement(greeting) })
-    say(near, "d")
-    expect(lastRecordOf(near).length).toBeGreaterThan(10_000)
-    near.advance(200)
-    near.start(old)
-    near.advance(1000)
-    expect([near.isWhole, statesOf(near)]).toEqual([true, 1])
   })
 })

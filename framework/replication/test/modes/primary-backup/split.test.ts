@@ -10,7 +10,6 @@ import {
 } from "@lockstep/core"
 import { LogCursor, primaryBackup, type SplitView } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
-import { encodeAcknowledgement } from "../../../src/modes/primary-backup/message.ts"
 import { decodeSnapshot } from "../../../src/modes/primary-backup/snapshot.ts"
 import { encodeSplitCommand, type SplitCommand } from "../../../src/split/entry.ts"
 import { Division } from "../../../src/storage/division.ts"
@@ -63,7 +62,7 @@ function held(
   const world = new LinkedGroups({ ...options, limits: { deadlineMs: 30_000 } })
   const { near } = world
   world.advance(500)
-  near.renewClient(undefined, "crqhm-e")
+  near.renewClient(undefined, "crqhmv-e")
   before?.(near, world)
   send(near, holdOf(near))
   return { world, near, primary: near.leader, backups: near.backups as [ReplicaId, ReplicaId] }
@@ -304,20 +303,6 @@ describe("a split record", () => {
     near.run()
     expect(value(page)).toEqual({ keys: [], next: "0:" })
   })
-
-  it("is not written, and no facts are reported, while a replica runs an earlier version", () => {
-    const { near } = held({ near: Plain }, (group) => {
-      const [old = group.leader] = group.backups
-      const greeting = { incarnation: "earlier+decgu", term: 0, position: 0, received: 0, log: 0, clock: 0 }
-      group.stop(old)
-      group.step(group.leader, {
-        _tag: "Peer",
-        from: old,
-        bytes: encodeAcknowledgement({ ...greeting, leaving: false }),
-      })
-    })
-    expect(viewOf(near)).toMatchObject({ isCommitted: false, state: { phase: { _tag: "Open" } } })
-  })
 })
 
 describe("a held partition", () => {
@@ -418,6 +403,6 @@ function childOf(parent: Group, options: LinkedGroupsOptions = {}) {
     node.disk.checkpoints.keep({ ...changes, header: header ?? new Uint8Array() })
     node.restart()
   }
-  near.renewClient(undefined, "crqhm-e")
+  near.renewClient(undefined, "crqhmv-e")
   return { world, near, share }
 }

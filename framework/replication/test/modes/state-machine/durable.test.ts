@@ -26,7 +26,7 @@ import { describe, expect, it } from "vitest"
 import { byzantine, Counter } from "../../counter.ts"
 import { at } from "../../harness/now.ts"
 
-const client = ClientId("someone")
+const client = ClientId("someone--rqhmv")
 const voters = ["r0", "r1", "r2"].map(ReplicaId)
 const roster = initialRoster(voters)
 const coded = stateMachine({

@@ -19,7 +19,7 @@ import type { ReplicaOptions, ReplicaOutput, ReplicaProtocol } from "@lockstep/r
 import { describe, expect, it } from "vitest"
 import { byzantine, Counter } from "../../counter.ts"
 
-const client = ClientId("someone")
+const client = ClientId("someone--rqhmv")
 const ACTORS = 10
 
 const OPTIONS = {

@@ -19,7 +19,7 @@ import { Cluster } from "../../harness/cluster.ts"
 import { at } from "../../harness/now.ts"
 
 const r0 = ReplicaId("r0")
-const client = ClientId("someone")
+const client = ClientId("someone--rqhmv")
 
 function world(): Cluster {
   return new Cluster(byzantine)

@@ -1,5 +1,5 @@
 import { Command, Replicated, rowContentsOf } from "@lockstep/actor"
-import { ActorError, digest, ReplicaId } from "@lockstep/core"
+import { ActorError, digest, ReplicaId, SEMANTICS_VERSION } from "@lockstep/core"
 import { erasureCoded, STATE_MACHINE_ENTRIES, stateMachine } from "@lockstep/replication"
 import { describe, expect, it, vi } from "vitest"
 import { runs } from "../../../../core/test/runs.ts"
@@ -108,6 +108,39 @@ describe.each([1, 3, 1000])("a log without builds and with a checkpoint every %i
         "replica.r2",
       )
     expect(probe(cluster)).toBe("4")
+  })
+})
+
+describe("this version of Lockstep, in a log without builds", () => {
+  it("is not ready and answers nothing until the log has left the rules of 0.2.0", () => {
+    const cluster = oldGroup(3)
+    run(cluster, SEMANTICS_VERSION, r0, r1)
+    cluster.stop(r2)
+    cluster.renewClient()
+    const call = cluster.call("probe", "a")
+    expect(call.settled).toBe(0)
+    expect(cluster.replica(r0).status).toMatchObject({
+      caughtUp: false,
+      waits: expect.stringContaining("until every voter runs this version"),
+    })
+    run(cluster, SEMANTICS_VERSION, r2)
+    expect(cluster.replica(r0).status).toMatchObject({ caughtUp: true, waits: undefined })
+    expect(value(call)).toBe("5")
+  })
+
+  it("serves beside replicas of 0.3.0, and refuses earlier callers once they are gone", () => {
+    const cluster = oldGroup(3)
+    run(cluster, 5, r0, r1, r2)
+    run(cluster, SEMANTICS_VERSION, r0, r1)
+    cluster.renewClient(undefined, "crqhm0_0")
+    expect(probe(cluster)).toBe("5")
+    run(cluster, SEMANTICS_VERSION, r2)
+    expect(cluster.call("probe", "a").outcome).toMatchObject({
+      reason: "InvalidArgument",
+      detail: expect.stringContaining("Upgrade the caller"),
+    })
+    cluster.renewClient()
+    expect(probe(cluster)).toBe("55")
   })
 })
 

@@ -36,7 +36,7 @@ import { CheckpointShards } from "../../../src/modes/state-machine/shards.ts"
 import { Counter } from "../../counter.ts"
 import { at } from "../../harness/now.ts"
 
-const client = ClientId("someone")
+const client = ClientId("someone--rqhmv")
 const [r0, r1, r2, r3] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2"), ReplicaId("r3")]
 const first = initialRoster([r0, r1, r2])
 const coding = { data: 2, parity: 1 }

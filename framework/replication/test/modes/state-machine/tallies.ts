@@ -17,7 +17,7 @@ import { Cluster } from "../../harness/cluster.ts"
 import type { Node } from "../../harness/node.ts"
 import { at } from "../../harness/now.ts"
 
-const client = ClientId("someone")
+const client = ClientId("someone--rqhmv")
 /** Long enough for an unanswered request to be retried. */
 const SETTLED_MS = 6000
 

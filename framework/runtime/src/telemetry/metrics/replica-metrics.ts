@@ -264,6 +264,7 @@ export const INITIAL_HOST_EVENT_COUNTS: Readonly<
   "large-actor": 0,
   "idempotency-keys-evicted": 0,
   "clock-ahead": 0,
+  "outdated-replica": 0,
   "replica-slow": 0,
   "replica-well": 0,
   "dead-letter": 0,

@@ -1,5 +1,5 @@
 import { usesMessaging } from "@lockstep/actor"
-import { type ReplicaId, CLIENT_CAPABILITY_MARKS } from "@lockstep/core"
+import { type ReplicaId } from "@lockstep/core"
 import { type Incarnation, SHUTDOWN_HANDOVER_WAIT_MS_MAX } from "@lockstep/replication"
 import { AgreementChecker } from "../../checkers/agreement.ts"
 import type { SimulatedCallerOptions } from "../../cluster/caller.ts"
@@ -195,11 +195,6 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
 
   allowsFault(kind: string, replica: number): boolean {
     return this.faultBudget.allows(kind, replica)
-  }
-
-  /** The second client is one of Lockstep 0.0.x, which announces no capabilities. */
-  idPrefixOf(client: string): string | undefined {
-    return client === "c1" ? undefined : `c${CLIENT_CAPABILITY_MARKS}`
   }
 
   mayLeave(replica: number): boolean {

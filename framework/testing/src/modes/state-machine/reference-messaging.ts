@@ -1,4 +1,4 @@
-import { type ActorDefinition, type CommandObserver, copyOfActor, CURRENT_RULES } from "@lockstep/actor"
+import { type ActorDefinition, type CommandObserver, copyOfActor } from "@lockstep/actor"
 import {
   type Digest,
   type Entry,
@@ -76,7 +76,7 @@ export class ReferenceMessaging {
           const definition = definitions.get(type)
           const member = definition?.members.get(name)
           return definition && member
-            ? { definition, member, residents: new Map(), touched: undefined, rules: CURRENT_RULES }
+            ? { definition, member, residents: new Map(), touched: undefined }
             : "UnknownMethod"
         },
         actorOf: ({ definition }, key) =>

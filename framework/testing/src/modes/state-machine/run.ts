@@ -1,12 +1,5 @@
 import { type ActorDefinition, usesMessaging } from "@lockstep/actor"
-import {
-  decodeVoteRequest,
-  digest,
-  invariant,
-  unlessMalformed,
-  type ReplicaId,
-  CLIENT_CAPABILITY_MARKS,
-} from "@lockstep/core"
+import { decodeVoteRequest, digest, invariant, unlessMalformed, type ReplicaId } from "@lockstep/core"
 import {
   decodeCheckpointHeader,
   transferRepliesTo,
@@ -173,10 +166,8 @@ export class StateMachineRun implements ModeSpecificRunHooks {
       : {}
   }
 
-  idPrefixOf(client: string): string | undefined {
-    const caller = this.#rateLimits?.callerNameOf(client)
-    if (this.#stuck !== undefined) return `${caller ?? "caller"}--${CLIENT_CAPABILITY_MARKS}` // reads `Stuck`
-    return caller && `${caller}--${CLIENT_CAPABILITY_MARKS[0]}` // reads `Throttled`
+  callerOf(client: string): string | undefined {
+    return this.#rateLimits?.callerNameOf(client) ?? (this.#stuck && "caller")
   }
 
   schedule(): void {

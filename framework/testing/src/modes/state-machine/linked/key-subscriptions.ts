@@ -1,4 +1,4 @@
-import { ClientId, decode } from "@lockstep/core"
+import { CLIENT_CAPABILITY_MARKS, ClientId, decode } from "@lockstep/core"
 import {
   decodeEventReply,
   type EventReply,
@@ -41,7 +41,11 @@ export class KeySubscriptions {
     this.#world = world
     this.#alarm = new Alarm(world.schedule, "the watcher wakes", () => this.#step())
     this.#random = new Random(`key subscribers ${world.scenario.seed}`)
-    const client = { client: ClientId("watcher"), type, nextId: () => ++this.#ids }
+    const client = {
+      client: ClientId(`watcher--${CLIENT_CAPABILITY_MARKS}`),
+      type,
+      nextId: () => ++this.#ids,
+    }
     this.#watcher = new Watcher({ ...world.scenario.place, ...client, roster: world.operator.copy })
     eventService.onStep = (index, protocol) => {
       const server = this.#servers.get(protocol)

@@ -1,4 +1,4 @@
-import { ClientId, decode } from "@lockstep/core"
+import { CLIENT_CAPABILITY_MARKS, ClientId, decode } from "@lockstep/core"
 import { EventSubscriber, type SubscriberInput, type SubscriberOutput } from "@lockstep/replication"
 import { Alarm } from "../../../scheduler/alarm.ts"
 import { Random } from "../../../scheduler/random.ts"
@@ -43,7 +43,7 @@ export class SimulatedSubscription {
     this.#subscriber = new EventSubscriber({
       type: this.type,
       after: this.#cursor,
-      client: ClientId(SUBSCRIBER),
+      client: ClientId(`${SUBSCRIBER}--${CLIENT_CAPABILITY_MARKS}`),
       subscription: ++this.#starts,
       logIds: worlds.map(({ scenario }) => scenario.place.logId),
       rosters: worlds.map(({ operator }) => operator.copy),

@@ -7,20 +7,65 @@ import {
   Unsupported,
   invariant,
 } from "@lockstep/core"
-import type { ActorDefinition } from "./actor-class.ts"
-import type { ResidentActor } from "./resident-actor.ts"
-import { actorFromFields, actorFromState, encodeActorRow, FrozenActor } from "./row.ts"
+import type { ActorDefinition } from "../actor-class.ts"
+import type { ResidentActor } from "../resident-actor.ts"
+import { actorFromFields, actorFromState, encodeActorRow, erasureReasonOf, FrozenActor } from "../row.ts"
+import type { UncaughtError } from "../invoker.ts"
+import { classUnder } from "./class-view.ts"
 
-// These functions handle a state that the encoder of execution rules 2 to 4 refuses. Their results may never change,
-// because replicas of Lockstep 0.2.0 vote on the same entries.
+// This file handles a state that the encoder of execution rules 2 to 4 refuses. Its results may never change, because
+// the attestations in old logs cover them.
+
+/** Encodes actors as the checkpoints of those rules did, and collects the actors that this erases. */
+export class Erasures {
+  /** Whether the replica has loaded a checkpoint with an erased actor. */
+  hasLoaded = false
+  readonly #erased: Array<ErasedActor> = []
+  readonly #repair: Repair
+  readonly #report: (uncaught: UncaughtError) => void
+
+  constructor(report: (uncaught: UncaughtError) => void, repair: Repair = repairOrErase) {
+    this.#report = report
+    this.#repair = repair
+  }
+
+  readonly add: ErasureListener = (actor) => void this.#erased.push(actor)
+
+  /** Returns and clears the actors that have been erased since the last call. */
+  take(): ReadonlyArray<ErasedActor> {
+    return this.#erased.splice(0)
+  }
+
+  loaded(row: Uint8Array): void {
+    this.hasLoaded ||= erasureReasonOf(row) !== undefined
+  }
+
+  /** Returns an actor's row for a checkpoint. Returns undefined if the checkpoint's rules can store every state. */
+  rowOf(
+    definition: ActorDefinition,
+    resident: ResidentActor,
+    checkpoint: { readonly seq: number; readonly semantics: number },
+  ): Uint8Array | undefined {
+    if (classUnder(checkpoint.semantics, definition).form !== LEGACY_FORM) return undefined
+    const row = resident.rowOf(definition, "nothing")
+    if (!(row instanceof Unsupported)) return row
+    this.#report({
+      target: `${definition.type}(${JSON.stringify(resident.key)})`,
+      seq: checkpoint.seq,
+      error: `the actor's state cannot be stored in a checkpoint unchanged. Lockstep tried to convert the state to plain data; if the conversion failed, the actor now refuses all calls. Cause: ${row.message}`,
+    })
+    resident.actor = this.#repair(definition, resident, this.add)
+    return this.rowOf(definition, resident, checkpoint)
+  }
+}
 
 /**
  * Returns the instance that a checkpoint stores and keeps in the actor's place. Shared objects are duplicated, keys are
  * sorted, and each Buffer becomes a Uint8Array. If that does not help, the actor is erased: only a reason remains.
  */
-export const repairOrErase: Repair = (definition, resident, onErased) => {
+const repairOrErase: Repair = (definition, resident, onErased) => {
   const { actor, answers } = resident
-  const repaired = repair(definition, actor) ?? actor
+  const repaired = asPlainTree(definition, actor) ?? actor
   const row = encodeActorRow(definition.version, { actor: repaired, answers }, LEGACY_FORM)
   return row instanceof Unsupported ? erase(definition, resident, row.message, onErased) : repaired
 }
@@ -70,7 +115,7 @@ function erase(
   return new FrozenActor(reason)
 }
 
-function repair(definition: ActorDefinition, actor: object): object | undefined {
+function asPlainTree(definition: ActorDefinition, actor: object): object | undefined {
   if (countValues(actor, new Map(), 0) > REPAIRED_VALUES_MAX) return undefined
   try {
     const fields = decode(encode({ ...actor }, "value", LEGACY_FORM)) as object // an object was encoded

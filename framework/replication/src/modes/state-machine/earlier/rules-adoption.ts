@@ -1,5 +1,5 @@
 import { type ReplicaId, type Roster } from "@lockstep/core"
-import { STATE_MACHINE_ENTRIES, type StateMachineEnvelope } from "./entries.ts"
+import { STATE_MACHINE_ENTRIES, type StateMachineEnvelope } from "../entries.ts"
 
 type RulesAnnouncement = Extract<StateMachineEnvelope, { _tag: "RulesAnnouncement" }>
 

@@ -7,16 +7,16 @@ import {
   repairOrRescue,
 } from "@lockstep/actor"
 import type { Build, Entry, ReplicaId } from "@lockstep/core"
-import type { Checkpoint, CheckpointChanges } from "../../protocol/checkpoint.ts"
-import { LogCursor } from "../../replica/log-cursor.ts"
-import { unlessDeleted } from "../../storage/dirty-rows.ts"
-import { Division, type Share } from "../../storage/division.ts"
-import { actorRowId } from "../../storage/row.ts"
-import { Checkpointer, decodeCheckpointHeader } from "./checkpoint.ts"
-import { STATE_MACHINE_ENTRIES } from "./entries.ts"
-import type { StateMachineReplicaOptions } from "./options.ts"
-import { PartitionState } from "./partition-state.ts"
-import { ReadAhead } from "./read-ahead.ts"
+import type { Checkpoint, CheckpointChanges } from "../../../protocol/checkpoint.ts"
+import { LogCursor } from "../../../replica/log-cursor.ts"
+import { unlessDeleted } from "../../../storage/dirty-rows.ts"
+import { Division, type Share } from "../../../storage/division.ts"
+import { actorRowId } from "../../../storage/row.ts"
+import { Checkpointer, decodeCheckpointHeader } from "../checkpoint.ts"
+import { STATE_MACHINE_ENTRIES } from "../entries.ts"
+import type { StateMachineReplicaOptions } from "../options.ts"
+import { PartitionState } from "../partition-state.ts"
+import { ReadAhead } from "../read-ahead.ts"
 
 /** An actor as it was when execution rules 2 to 4 erased it. */
 export interface Erasure extends ErasedActor {
@@ -130,7 +130,7 @@ export class ErasureReplay {
       this.#rows?.set(actorRowId(OUTBOX_CLASS.type, row.key), row.encode())
     if (this.#rows !== undefined) this.#divide(this.#rows)
     this.#state.cutover.rules.checkpointed()
-    for (const actor of this.#state.actors.takeErased())
+    for (const actor of this.#state.actors.erasures.take())
       this.#erasures.push({ ...actor, seq, isSameBuild: this.#isSameBuild })
   }
 

@@ -1,10 +1,10 @@
 import type { ByteWriter } from "../bytes.ts"
-import { type LegacyStateRules, writeObject } from "./encoder.ts"
-import { RESERVED_FIELD } from "./format.ts"
-import type { StateOptions, StateReport } from "./state-encoder.ts"
-import { holdsMoreThanFields, isDatePrototype } from "./prototypes.ts"
-import { legacyInstanceReasonOf, MORE_THAN_FIELDS, Unsupported } from "./unsupported.ts"
-import { LEGACY_FORM } from "./value-class.ts"
+import { type LegacyStateRules, writeObject } from "../canonical/encoder.ts"
+import { RESERVED_FIELD } from "../canonical/format.ts"
+import type { StateOptions, StateReport } from "../canonical/state-encoder.ts"
+import { holdsMoreThanFields, isDatePrototype } from "../canonical/prototypes.ts"
+import { legacyInstanceReasonOf, MORE_THAN_FIELDS, Unsupported } from "../canonical/unsupported.ts"
+import { LEGACY_FORM } from "../canonical/value-class.ts"
 
 // Replicas vote on the texts in this file under execution rules 2 to 4, so they never change.
 

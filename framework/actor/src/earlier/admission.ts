@@ -1,0 +1,101 @@
+import {
+  type ByteReader,
+  type ByteSlice,
+  isOutcomeOfExecutedCommand,
+  isRolledBackOutcome,
+  type ValueForm,
+} from "@lockstep/core"
+import {
+  type ActorKeys,
+  Admission,
+  type ArrivingCall,
+  backlogRefusalOf,
+  type CalledMethod,
+  type CallOrigin,
+  Refusal,
+  type SentCall,
+} from "../admission.ts"
+import { argumentCountProblem } from "../argument-bytes.ts"
+import { argumentsOf } from "../idempotency.ts"
+import { hasInstanceIndexesArgument } from "../rehydrate.ts"
+import { FrozenActor } from "../row.ts"
+import { validateArgumentsAtReplica } from "../validation/enforcement.ts"
+import { versionOf } from "./class-view.ts"
+
+/** A state machine's admission, which also makes the checks of earlier execution rules, in their order. */
+export class ReplayingAdmission extends Admission {
+  /** Up to version 4, the rate limit precedes the check of the actor's partition. */
+  override screen(call: ArrivingCall): Refusal | undefined {
+    if (call.definition === undefined || versionOf(call.definition) >= 5) return super.screen(call)
+    const exceeded = call.throttle?.(call.caller)
+    const ownership = exceeded === undefined ? call.ownership : undefined
+    return super.screen({ ...call, ownership, throttle: () => exceeded })
+  }
+
+  /** Up to version 4, a refused call's idempotency key is not looked up. */
+  override answerRefused(
+    refusal: Refusal,
+    method: CalledMethod,
+    args: ByteSlice,
+    origin: CallOrigin,
+    keysOf: () => ActorKeys,
+  ): Refusal | Uint8Array {
+    if (versionOf(method.definition) <= 4) return refusal
+    return super.answerRefused(refusal, method, args, origin, keysOf)
+  }
+
+  /** Up to version 3, a full backlog precedes every other check. Version 2 counts the arguments here. */
+  override read(
+    method: CalledMethod,
+    args: ByteReader,
+    origin: CallOrigin,
+    form?: ValueForm,
+  ): SentCall | Refusal {
+    const version = versionOf(method.definition)
+    const backlogged = version <= 3 ? backlogRefusalOf(method.member, origin) : undefined
+    const sent = backlogged ?? super.read(method, args, origin, form)
+    if (version > 2 || sent instanceof Refusal) return sent
+    const miscount = argumentCountProblem(method.member, argumentsOf(sent))
+    return miscount === undefined ? sent : new Refusal("InvalidArgument", miscount)
+  }
+
+  /** Up to version 4, a frozen actor also refuses the repetition of an executed command. */
+  override decide(
+    method: CalledMethod,
+    sent: SentCall,
+    actor: object | undefined,
+    keys: ActorKeys | undefined,
+    origin: CallOrigin,
+  ): Refusal | Uint8Array | undefined {
+    if (versionOf(method.definition) <= 4 && actor instanceof FrozenActor)
+      return new Refusal("StateUnsupported", actor.reason)
+    return super.decide(method, sent, actor, keys, origin)
+  }
+
+  /** Version 2 applies no schemas. */
+  override validate(method: CalledMethod, args: Array<unknown>): Refusal | undefined {
+    return versionOf(method.definition) <= 2 ? undefined : super.validate(method, args)
+  }
+
+  /** Version 2 forgets the key of a call that it has refused after running it, although the changes stay. */
+  override remembers(method: CalledMethod, outcome: Uint8Array): boolean {
+    if (versionOf(method.definition) > 2) return super.remembers(method, outcome)
+    return !isRolledBackOutcome(outcome) && isOutcomeOfExecutedCommand(outcome)
+  }
+
+  /** Up to version 3, a call with further arguments is another call, even if they are the defaults. */
+  protected override addsOnlyDefaults(
+    method: CalledMethod,
+    args: ReadonlyArray<unknown>,
+    digest: string,
+  ): boolean {
+    return versionOf(method.definition) > 3 && super.addsOnlyDefaults(method, args, digest)
+  }
+
+  /** Up to version 3, a stored call's instances do not survive a new parameter, and a refusal lists no issues. */
+  protected override argumentsProblemOf(method: CalledMethod, args: Array<unknown>): string | undefined {
+    if (versionOf(method.definition) > 3) return super.argumentsProblemOf(method, args)
+    const problem = validateArgumentsAtReplica(method.member, args, hasInstanceIndexesArgument)
+    return problem?.replace(/^(argument \d+ does not match its schema).*/s, "$1")
+  }
+}
