@@ -155,7 +155,7 @@ it("replays a log of version 4 under its own rules, and loses no actor at the sw
       actors: [Drawer, Echo],
       replica: "r0",
     })
-    await caughtUp([replaying])
+    await expect.poll(() => replaying.status[0]?.waits).toContain("until every voter runs this version")
     expect(replaying.status[0]?.stateDigest()).toBe(STATE_4)
   }
   await using group = await HostGroup.start([Drawer, Echo], { server, hosting })

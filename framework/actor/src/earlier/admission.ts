@@ -3,6 +3,7 @@ import {
   type ByteSlice,
   isOutcomeOfExecutedCommand,
   isRolledBackOutcome,
+  readsMoved,
   type ValueForm,
 } from "@lockstep/core"
 import {
@@ -32,7 +33,10 @@ export class ReplayingAdmission extends Admission {
     return super.screen({ ...call, ownership, throttle: () => exceeded })
   }
 
-  /** Up to version 4, a refused call's idempotency key is not looked up. */
+  /**
+   * Up to version 4, a refused call's idempotency key is not looked up. Version 5 looks it up even in the wrong
+   * partition, for a client that cannot follow `Moved`.
+   */
   override answerRefused(
     refusal: Refusal,
     method: CalledMethod,
@@ -41,7 +45,10 @@ export class ReplayingAdmission extends Admission {
     keysOf: () => ActorKeys,
   ): Refusal | Uint8Array {
     if (versionOf(method.definition) <= 4) return refusal
-    return super.answerRefused(refusal, method, args, origin, keysOf)
+    const isFinal = refusal.reason === "Moved" && !readsMoved(origin.caller)
+    const given = isFinal ? new Refusal("InvalidArgument", refusal.detail) : refusal
+    const answer = super.answerRefused(given, method, args, origin, keysOf)
+    return answer === given ? refusal : answer
   }
 
   /** Up to version 3, a full backlog precedes every other check. Version 2 counts the arguments here. */

@@ -52,12 +52,16 @@ function substituteFor(
   if (reason === "Backlogged") return reads(client, "q") ? undefined : detail
   if (reason === "Throttled" && !hasMark(client, "r"))
     return `the caller has exceeded its rate limit of ${detail.split(" ")[0]} calls per second`
-  if (reason !== "Moved" || hasMark(client, "m")) return undefined
+  if (reason !== "Moved" || readsMoved(client)) return undefined
   if (isListing)
     return "the group has split its partitions, so a caller needs Lockstep 0.2.0 or later to list its keys"
   return partitioningInRefusal(detail)?.tags === true
     ? "the actor is in a partition that this version of Lockstep cannot find; upgrade the caller to 0.2.0 or later"
     : "the group has got more partitions since this caller connected; restart the caller, or upgrade it to Lockstep 0.2.0 or later"
+}
+
+export function readsMoved(client: string): boolean {
+  return hasMark(client, "m")
 }
 
 function reads(client: string, mark: "q" | "h"): boolean {

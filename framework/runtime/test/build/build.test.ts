@@ -54,7 +54,7 @@ describe("a replica's build", () => {
     ]
     expect(new Set([first, ...changed].map(({ digest }) => digest)).size).toBe(4)
     const names = changed.map(({ parts }) =>
-      Object.keys(parts).filter((name) => parts[name] !== first.parts[name]),
+      Object.keys(parts).filter((name) => parts[name] !== first.parts[name] && name !== "earlier code"),
     )
     expect(names).toEqual([
       ["bank/Account.deposit", "module actors.mjs"],
