@@ -51,6 +51,13 @@ describe("earlier execution rules", () => {
 })
 
 describe("programs", () => {
+  it("write files with calls that finish a short write, or else check the count", () => {
+    const checking = /^framework\/runtime\/src\/storage\/(synced|trail-file)\.ts$/
+    const files = within(/^(framework|services)\/[^/]+\/src\//).filter(({ path }) => !checking.test(path))
+    const partial = /\b(writeSync|writev|writevSync|([hH]andle|fs)\.write)\(/
+    expect(files.flatMap((file) => file.matching(partial))).toEqual([])
+  })
+
   it("import Effect's modules one by one, because its index slows every start", () => {
     const files = within(/^(framework\/cli|services\/replica)\/src\//)
     const slow = files.filter(({ lines }) => lines.some((line) => line.endsWith(' from "effect"')))

@@ -55,7 +55,7 @@ const WATCHER = `const bytesMax = process.memoryUsage.rss() + ${MEMORY_MIB_MAX} 
 setInterval(() => {
   if (String(process.ppid) === process.env.${CONSOLE_VARIABLE}) {
     if (process.memoryUsage.rss() <= bytesMax) return
-    process.getBuiltinModule("node:fs").writeSync(2, "lockstep: the query was stopped, because it needs more than ${MEMORY_MIB_MAX} MiB of memory. Check that each recursion ends, or use lockstep sql, which has no limit.")
+    process.getBuiltinModule("node:fs").writeFileSync(2, "lockstep: the query was stopped, because it needs more than ${MEMORY_MIB_MAX} MiB of memory. Check that each recursion ends, or use lockstep sql, which has no limit.")
   }
   process.kill(process.pid, "SIGKILL")
 }, 10)

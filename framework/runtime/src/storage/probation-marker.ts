@@ -1,4 +1,4 @@
-import { closeSync, existsSync, fsyncSync, openSync, rmSync, writeSync } from "node:fs"
+import { existsSync, rmSync, writeFileSync } from "node:fs"
 import { dirname } from "node:path"
 import { fsyncPath } from "./synced.ts"
 
@@ -19,16 +19,11 @@ export class ProbationMarker {
 
   /** Creates the marker file. The file is durable on return. */
   begin(): void {
-    const file = openSync(this.#file, "w")
-    try {
-      writeSync(
-        file,
-        "This replica's state diverged. While this file exists, the replica does not vote. The replica deletes the file once enough other replicas confirm its state.\n",
-      )
-      fsyncSync(file)
-    } finally {
-      closeSync(file)
-    }
+    writeFileSync(
+      this.#file,
+      "This replica's state diverged. While this file exists, the replica does not vote. The replica deletes the file once enough other replicas confirm its state.\n",
+      { flush: true },
+    )
     fsyncPath(dirname(this.#file))
   }
 

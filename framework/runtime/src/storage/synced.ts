@@ -1,4 +1,4 @@
-import { closeSync, constants, fsyncSync, openSync, renameSync, statSync, writeSync } from "node:fs"
+import { closeSync, constants, fsyncSync, openSync, renameSync, statSync, writeFileSync } from "node:fs"
 import { type FileHandle, open } from "node:fs/promises"
 import { dirname } from "node:path"
 
@@ -52,18 +52,12 @@ export async function fsyncDirectory(directory: string): Promise<void> {
 }
 
 /**
- * Atomically replaces a file's contents. The new contents are durable on return, and a crash leaves the old
- * ones intact.
+ * Atomically replaces a file's contents. The new contents are durable on return, and a crash or a full disk leaves
+ * the old ones intact.
  */
 export function replaceFileAtomically(file: string, text: string): void {
   const unfinished = `${file}.new`
-  const descriptor = openSync(unfinished, "w")
-  try {
-    writeSync(descriptor, text)
-    fsyncSync(descriptor)
-  } finally {
-    closeSync(descriptor)
-  }
+  writeFileSync(unfinished, text, { flush: true })
   renameSync(unfinished, file)
   fsyncPath(dirname(file))
 }

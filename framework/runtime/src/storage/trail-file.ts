@@ -12,7 +12,7 @@ export interface Trail {
 
 /**
  * A file in `dataDir` that tells the next incarnation where its process has died, if V8 or the kernel left no time for
- * a record. It is a hint: writes are not synced, and their failures are ignored.
+ * a record. It is a hint: writes are not synced, and a failed write removes the file.
  */
 export class TrailFile {
   /** The trail of the previous incarnation. */
@@ -49,12 +49,15 @@ export class TrailFile {
 
   /** Only the first line counts, which saves the call that would truncate the file. */
   #overwrite(line: string): void {
+    const bytes = Buffer.from(`${line}\n`)
     try {
-      writeSync((this.#descriptor ??= openSync(this.#file, "w")), `${line}\n`, 0)
+      this.#descriptor ??= openSync(this.#file, "w")
       this.#isEmpty = line === ""
+      if (writeSync(this.#descriptor, bytes, 0, bytes.length, 0) === bytes.length) return
     } catch {
       // A full disk must not stop the replay.
     }
+    this.remove() // what is left of the previous line would blame the wrong entry
   }
 
   #read(): Trail | undefined {
