@@ -26,7 +26,14 @@ import {
   timeGreetings,
 } from "./handshake.ts"
 import { LIVENESS_CHECK_MS, FailureDetector } from "./failure-detector.ts"
-import { describeRefusal, isLateLogin, isLoginRejection, isTlsFailure } from "./rejection.ts"
+import {
+  describeRefusal,
+  isClosedPort,
+  isLateLogin,
+  isLoginRejection,
+  isMisconfiguration,
+  isTlsFailure,
+} from "./rejection.ts"
 import { type GreetingTimes, SlowServerTrial } from "./slow-server.ts"
 import type { SocketTransport } from "./socket-transport.ts"
 
@@ -303,7 +310,7 @@ export class ReconnectingConnection extends ProtocolHandler {
       )
       for (const [listen, cause] of failures) {
         tried.add(listen)
-        if (failure.kind === "away") failure = { cause, kind: isTlsFailure(cause) ? "refused" : "away" }
+        failure = moreInformativeOf(failure, { cause, kind: isTlsFailure(cause) ? "refused" : "away" })
       }
       if (this.#shutdown.signal.aborted) return failure
       if (handshake !== undefined) {
@@ -314,8 +321,7 @@ export class ReconnectingConnection extends ProtocolHandler {
           await this.#logIn(handshake.wire)
           return undefined
         } catch (cause) {
-          const kind = failureKindOf(cause)
-          if (failure.kind !== "refused" || kind === "refused") failure = { cause, kind }
+          failure = moreInformativeOf(failure, { cause, kind: failureKindOf(cause) })
           tried.add(address.listen)
           excludedIds.add(info.server_id)
         }
@@ -469,11 +475,11 @@ export class ReconnectingConnection extends ProtocolHandler {
 }
 
 /**
- * Resolves a host name to its servers. Falls back to the previous result if the DNS lookup fails or times
- * out.
+ * Resolves a host name to its servers, in random order. Falls back to the previous result if the DNS lookup
+ * fails or times out.
  */
 async function resolveAddress(address: ServerAddress): Promise<ReadonlyArray<Endpoint>> {
-  const resolving = address.resolve({ fn: lookUpAddresses }).catch(() => undefined)
+  const resolving = address.resolve({ fn: lookUpAddresses, randomize: true }).catch(() => undefined)
   const tooLong = deferred<undefined>()
   const cancelTimeout = setStallTolerantTimeout(HANDSHAKE_TIMEOUT_MS, () => tooLong.resolve())
   const servers = (await Promise.race([resolving, tooLong])) ?? address.resolves ?? [address]
@@ -494,6 +500,16 @@ function reserveMessage(parser: Parser): void {
   parser.msgBuf = whole
 }
 
+/** Returns the failure that says more about what to do, or the later one of two equals. */
+function moreInformativeOf(earlier: DialFailure, later: DialFailure): DialFailure {
+  return rankOf(later) >= rankOf(earlier) ? later : earlier
+}
+
+function rankOf({ cause, kind }: DialFailure): number {
+  if (isMisconfiguration(cause)) return 4
+  return isClosedPort(cause) ? 0 : { away: 1, late: 2, refused: 3 }[kind]
+}
+
 function failureKindOf(cause: unknown): DialFailure["kind"] {
   if (cause instanceof TimeoutError) return "away"
   return isLateLogin(cause) ? "late" : "refused"
@@ -501,7 +517,7 @@ function failureKindOf(cause: unknown): DialFailure["kind"] {
 
 /**
  * Connects and logs in to a NATS server. If all servers fail, closes every socket and rejects with the most
- * informative error: a rejected login if there was one, otherwise the last failure.
+ * informative error: a wrong login or setting if there was one, and a closed port only if there was no other.
  */
 export async function openReconnectingConnection(
   choice: ServerChoice,

@@ -3,20 +3,29 @@ import { readFileSync } from "node:fs"
 import { connect, isIP, type Socket } from "node:net"
 import { connect as connectTls, TLSSocket } from "node:tls"
 import {
-  checkOptions,
   ConnectionError,
   type ConnectionOptions,
   type Server,
   type ServerInfo,
   type TlsOptions,
+  type Transport,
 } from "@nats-io/transport-node"
+import { isPlainTextReply, ServerFull, TlsUnavailable } from "./rejection.ts"
+
+/**
+ * What the library's protocol asks of a transport, without the members that only its replaced dial loop uses.
+ * Optional members count too, so that the compiler reports one that a new version of the library adds.
+ */
+type TransportDuties = Required<
+  Omit<Transport, "connect" | "discard" | "stale" | "closeError" | typeof Symbol.asyncIterator>
+>
 
 /**
  * The socket under the client library's protocol. Unlike the library's transport, it pauses after the server's
  * INFO line, so that the caller can choose among servers, and it reads and writes without promises. It closes
- * immediately, even if the peer has stopped reading.
+ * immediately, even if the peer has stopped reading. Decision 48 lists its duties.
  */
-export class SocketTransport {
+export class SocketTransport implements TransportDuties {
   readonly address: Server
   /** The client, as the server's monitoring names it. */
   readonly lang = "nats.js"
@@ -25,13 +34,13 @@ export class SocketTransport {
   #socket: Socket
   /** The INFO line, and any bytes that came with it. */
   #greeting = Buffer.alloc(0)
-  /** The options of a TLS handshake that is still due. */
+  /** The options of the TLS handshake that follows the INFO line. */
   #dueTls: TlsOptions | undefined
   readonly #closed = Promise.withResolvers<void>()
 
   constructor(address: Server) {
     this.address = address
-    this.#socket = this.#watch(connect({ host: address.hostname, port: address.port, noDelay: true }))
+    this.#socket = this.#dial()
   }
 
   /** Total bytes received from the server, including those of incomplete messages. */
@@ -43,25 +52,34 @@ export class SocketTransport {
     return this.#socket.destroyed
   }
 
+  /** Whether the INFO line came before the TLS handshake. The library then takes no addresses from that line. */
+  get tlsUpgraded(): boolean {
+    return this.#dueTls !== undefined
+  }
+
   /** Resolves with the server's INFO line. With `tls.handshakeFirst`, the TLS handshake precedes that line. */
   async greet(options: ConnectionOptions): Promise<ServerInfo> {
     await once(this.#socket, "connect").catch((cause: NodeJS.ErrnoException) => {
       throw cause.code === "ECONNREFUSED" ? new ConnectionError("connection refused", { cause }) : cause
     })
-    if (options.tls?.handshakeFirst === true) await this.#encrypt(options.tls)
+    if (options.tls?.handshakeFirst === true) await this.#encryptFirst(options.tls)
     const info = await this.#readInfo()
-    checkOptions(info, options)
-    if (!this.isEncrypted() && (info.tls_required === true || info.tls_available === true)) {
-      this.#dueTls = options.tls ?? {}
-      // Plain text after the line must not pass for a part of the encrypted stream.
-      this.#greeting = this.#greeting.subarray(0, this.#greeting.indexOf("\n") + 1)
-    }
+    if (this.isEncrypted()) return info
+    if (info.tls_required === true || info.tls_available === true) this.#dueTls = options.tls ?? {}
+    else if (options.tls) throw new TlsUnavailable()
     return info
   }
 
   /** Continues after {@link greet}, and resolves once the transport is ready for the login. */
   async open(): Promise<void> {
-    if (this.#dueTls !== undefined) await this.#encrypt(this.#dueTls)
+    if (this.#dueTls === undefined) return
+    // Drops plain text after the line, which must not pass for a part of the encrypted stream.
+    const lineBytes = this.#greeting.indexOf("\n") + 1
+    const hasPlainText = this.#greeting.length > lineBytes
+    this.#greeting = this.#greeting.subarray(0, lineBytes)
+    await this.#encrypt(this.#dueTls).catch((cause: unknown) => {
+      throw hasPlainText || isPlainTextReply(cause) ? new ServerFull({ cause }) : cause
+    })
   }
 
   /** Passes on the INFO line, and all bytes that arrive from now on. */
@@ -92,6 +110,10 @@ export class SocketTransport {
     return this.#closed.promise
   }
 
+  #dial(): Socket {
+    return this.#watch(connect({ host: this.address.hostname, port: this.address.port, noDelay: true }))
+  }
+
   #watch(socket: Socket): Socket {
     return socket
       .on("error", (error) => (this.closeError ??= error))
@@ -104,6 +126,22 @@ export class SocketTransport {
       if (this.#greeting.includes("\r\n")) return parseInfo(this.#greeting)
     }
     throw new ConnectionError("the server closed the connection")
+  }
+
+  /**
+   * Begins with the TLS handshake. If the server answers in plain text, dials again to read that text, because a
+   * server without `handshake_first` and a full one fail the handshake alike.
+   */
+  async #encryptFirst(tls: TlsOptions): Promise<void> {
+    try {
+      await this.#encrypt(tls)
+    } catch (cause) {
+      if (!isPlainTextReply(cause)) throw cause
+      this.disconnect()
+      this.#socket = this.#dial()
+      await this.#readInfo()
+      throw cause
+    }
   }
 
   /** Reads the files each time, so that renewed certificates are used. */
@@ -129,6 +167,7 @@ function readIfGiven(file: string | undefined): Buffer | undefined {
 }
 
 function parseInfo(greeting: Buffer): ServerInfo {
+  if (greeting.toString().startsWith("-ERR '")) throw new ServerFull()
   try {
     const [, object = ""] = /^INFO\s+(\{[^\r\n]*)\r\n/i.exec(greeting.toString()) ?? []
     return JSON.parse(object) as ServerInfo // the library checks it at the login
