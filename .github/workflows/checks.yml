@@ -15,7 +15,7 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
-# The jobs run as root on Debian 12, because the checkers and nats-server come from Debian's packages.
+# The jobs run as root on Debian 12, because the checkers come from Debian's packages.
 jobs:
   ci:
     if: github.event_name != 'schedule'
@@ -28,9 +28,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v5 # builds actionlint
+      - uses: actions/setup-go@v5 # builds actionlint and nats-server
         with:
-          go-version-file: infra/otel/collector/go.mod
+          go-version: "1.27"
           cache: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y python3-venv
@@ -65,7 +65,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version-file: infra/otel/collector/go.mod
+          go-version: "1.27"
           cache: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y python3-venv
@@ -85,7 +85,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version-file: infra/otel/collector/go.mod
+          go-version: "1.27"
           cache: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: npm ci

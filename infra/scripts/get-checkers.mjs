@@ -16,6 +16,7 @@ const PACKAGES = {
   wget: "wget",
   prlimit: "util-linux",
   strace: "strace",
+  gpg: "gnupg",
   "/usr/sbin/nginx": "nginx",
   "/usr/sbin/haproxy": "haproxy",
 }

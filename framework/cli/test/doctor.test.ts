@@ -3,7 +3,7 @@ import { openConnection, startServer } from "@lockstep/nats"
 import { describe, expect, it } from "vitest"
 import { checkCertificates } from "../src/doctor/certificates.ts"
 import { checkLogSpace, checkReplicaVolumes, checkServerStorage } from "../src/doctor/disks.ts"
-import type { DoctorCheckResult, DoctorFinding } from "../src/doctor/finding.ts"
+import { type DoctorCheckResult, type DoctorFinding, toDoctorCheckResult } from "../src/doctor/finding.ts"
 import { checkClockSkew, checkLogCopies } from "../src/doctor/group.ts"
 import { checkBuilds, checkReplicaHealth } from "../src/doctor/replicas.ts"
 import { checkServersReplied, checkServerVersions, requestServerReports } from "../src/doctor/servers.ts"
@@ -89,13 +89,27 @@ describe("lockstep doctor", () => {
     expect(after(4000)[0]).toContain("ca.pem expired on")
   })
 
+  it.each([
+    ["2.15.4", [], "ok"],
+    ["2.15.3", [], "failed"],
+    ["2.15.3", ["old-server"], "warning"],
+    ["2.15.0", ["old-server"], "failed"],
+  ])("judges nats-server %s, with the accepted risks %j, as %s", async (version, accept, result) => {
+    using project = new Project()
+    await writeManifest(project, { existingCluster: { accept } })
+    const observed = checkServerVersions(readManifest(project.path("lockstep.yaml")), [
+      { ...SERVER, version },
+    ])
+    expect(toDoctorCheckResult("server versions", observed)).toMatchObject({ result })
+  })
+
   it("finds problems in the reports of servers and replicas", async () => {
     using project = new Project()
     await writeManifest(project)
     const manifest = readManifest(project.path("lockstep.yaml"))
-    expect(findingsOf(checkServerVersions([SERVER]), checkClockSkew([SERVER], SURVEY.replicas))).toEqual(
-      containing("2.9.30", "r0 is 3 s behind"),
-    )
+    expect(
+      findingsOf(checkServerVersions(manifest, [SERVER]), checkClockSkew([SERVER], SURVEY.replicas)),
+    ).toEqual(containing("2.9.30", "r0 is 3 s behind"))
     expect(findingsOf(checkLogCopies(manifest, SURVEY))).toEqual(
       containing("configured with 1 copies, but the manifest specifies 3", "is missing entries"),
     )

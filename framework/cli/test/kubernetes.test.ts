@@ -104,6 +104,16 @@ describe("the Kubernetes objects", () => {
     expect(sidecar.args).toContain("/etc/lockstep/replica.json")
   })
 
+  it.each([
+    [undefined, "nats", "2.15.4-alpine"],
+    ["registry.example:5000/nats:2.16.0-alpine", "registry.example:5000/nats", "2.16.0-alpine"],
+    [`nats:2.16.0-alpine@sha256:${"1".repeat(64)}`, "nats", `2.16.0-alpine@sha256:${"1".repeat(64)}`],
+  ])("give the chart the servers' image %s", async (image, repository, tag) => {
+    const { text } = await renderWith({ log: { ...SETTINGS.log, image } })
+    const [values] = parseAllDocuments(text("nats-values.yaml") ?? "")
+    expect(values?.toJS().container.image).toEqual({ repository, tag })
+  })
+
   it("have nothing for the servers of an existing cluster, and give each pod only its own login", async () => {
     const project = newProject()
     for (const holder of ["operator", "replica-r0", "replica-r1", "replica-r2"])

@@ -215,9 +215,34 @@ it("expands ~ in paths on this machine, and refuses it in the hosts' data folder
   expect(() => readManifest(project.path("lockstep.yaml"))).toThrow("data must not start with ~")
 })
 
+describe("the servers' image", () => {
+  it.each([
+    [undefined, "nats:2.15.4-alpine"],
+    ["registry.example/nats:2.16.0-alpine3.22", "registry.example/nats:2.16.0-alpine3.22"],
+  ])("%s is rendered for Compose as %s", async (image, rendered) => {
+    using project = new Rendering()
+    await project.prepare({ log: { servers: three("n"), image } })
+    project.render("compose")
+    expect(parse(project.read("deploy/compose/compose.yaml")).services["server-n0"].image).toBe(rendered)
+  })
+
+  it.each(["nats:2.15.3-alpine", "nats:2.16.0", "nats:alpine", "nats:2.16-alpine", "$(id):2.16.0-alpine"])(
+    "%s is refused",
+    async (image) => {
+      using project = new Rendering()
+      await expect(project.prepare({ log: { servers: three("n"), image } })).rejects.toThrow(
+        "log.image must be an Alpine image of nats-server 2.15.4 or newer",
+      )
+    },
+  )
+})
+
 describe("the Compose rollout", () => {
   /** Runs the script with a stand-in for Docker. Returns the exit code, and the services that it recreated. */
-  async function rollOut({ running, upgrade }: Record<"running" | "upgrade", string>) {
+  async function rollOut(
+    { running, upgrade }: Record<"running" | "upgrade", string>,
+    server = "nats:2.15.4-alpine",
+  ) {
     using project = new Rendering()
     await project.prepare()
     project.render("compose")
@@ -225,7 +250,9 @@ describe("the Compose rollout", () => {
       "bin/docker",
       `#!/bin/sh
 case "$*" in
+"compose ps -aq server-"*) echo server ;;
 "compose ps -aq"*) echo container ;;
+inspect*server) echo ${server} ;;
 inspect*) echo ${running} ;;
 *"operator upgrade"*"--watch 60") ${upgrade} ;;
 *--force-recreate*) echo "$*" | sed 's/.* /recreated:/' ;;
@@ -260,4 +287,10 @@ esac`,
       expect(await rollOut({ running, upgrade })).toEqual({ status, recreated })
     },
   )
+
+  it("gives the servers a new image before it upgrades the replicas", async () => {
+    const state = { running: "lockstep-bank:old", upgrade: "echo recreate r0 >&2" }
+    const { recreated } = await rollOut(state, "nats:2.15.1-alpine")
+    expect(recreated).toMatch(/^server-n0 server-n1 server-n2 replica-r0 /)
+  })
 })

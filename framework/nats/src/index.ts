@@ -15,7 +15,11 @@ export {
   ServerTooOld,
 } from "./connection/connection.ts"
 export { openRequestSender, type RequestSender } from "./connection/request-sender.ts"
-export { isSupportedServerVersion, SERVER_VERSION_MIN } from "./connection/supported-version.mjs"
+export {
+  isSupportedServerVersion,
+  isUsableServerVersion,
+  SERVER_VERSION_MIN,
+} from "./connection/supported-version.mjs"
 export { findFreePorts } from "./dev-server/free-ports.ts"
 export { killOnParentExit } from "./dev-server/kill-on-parent-exit.ts"
 export {

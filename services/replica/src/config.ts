@@ -82,6 +82,7 @@ const RISKS: Readonly<Record<Acceptance, true>> = {
   "single-copy-log": true,
   "sync-interval": true,
   "unverified-sync-interval": true,
+  "old-server": true,
   "other-engine": true,
   "unverified-callers": true,
   "removed-class-data": true,

@@ -33,7 +33,7 @@ function podSpec(): object {
   const volumeMounts = Object.entries(folders).map(([volume, mountPath]) => ({ name: volume, mountPath }))
   const server = {
     name: "nats",
-    image: `nats:${container.image.tag}`,
+    image: `${container.image.repository}:${container.image.tag}`,
     args: ["--config", "/etc/nats-config/nats.conf"],
     env: Object.entries(container.env).map(([variable, value]) =>
       Object.assign({ name: variable }, typeof value === "string" ? { value } : value),

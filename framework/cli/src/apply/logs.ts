@@ -40,8 +40,7 @@ export async function planGroupCreation(
     await describeGroup(connection, GroupName(group), safetyOf(manifest))
     return undefined
   } catch (cause) {
-    if (cause instanceof UnsafeSetting)
-      throw new Failure("refused", `${cause.message} Nothing was changed.`, "lockstep doctor")
+    if (cause instanceof UnsafeSetting) throw refusalOf(cause)
     // a log can be missing because an earlier run was interrupted
     if (!(cause instanceof UnknownGroup || cause instanceof GroupMismatch)) throw cause
   }
@@ -179,6 +178,20 @@ export async function createLogs(
   })
   recordGroup(manifest, logIds)
   if (differences.length > 0) throw new Error(differences.join("; "))
+}
+
+/**
+ * Throws a `Failure` if a replica that restarts would refuse the servers' version. Other problems, such as a
+ * group that does not exist yet, are left to the caller's next steps.
+ */
+export async function checkServersSupported({ connection, manifest }: Deployment): Promise<void> {
+  await describeGroup(connection, GroupName(manifest.group), safetyOf(manifest)).catch((cause: unknown) => {
+    if (cause instanceof UnsafeSetting && cause.setting === "version") throw refusalOf(cause)
+  })
+}
+
+function refusalOf({ message }: UnsafeSetting): Failure {
+  return new Failure("refused", `${message} Nothing was changed.`, "lockstep doctor")
 }
 
 /**

@@ -1,11 +1,16 @@
-import { type Connection, isSupportedServerVersion, SERVER_VERSION_MIN } from "@lockstep/nats"
+import {
+  type Connection,
+  isSupportedServerVersion,
+  isUsableServerVersion,
+  SERVER_VERSION_MIN,
+} from "@lockstep/nats"
 import { pollServers } from "@lockstep/operator/readers"
 import { until } from "@lockstep/runtime"
 import { describeMember, type MemberDifference, NO_LEADER } from "../deployment/cluster-members.ts"
 import { type ListedKey, parseKeyList } from "../keys/key-list.ts"
 import { acceptedRisksOf, managesServers } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import type { DoctorFinding, DoctorObservation } from "./finding.ts"
+import type { DoctorFinding, DoctorObservation, DoctorWarning } from "./finding.ts"
 
 /** A server or replica counts as silent after this long. A healthy one on a busy machine may take seconds. */
 export const REPLY_TIMEOUT_MS = 8000
@@ -105,13 +110,20 @@ export const FULL_DISK_REMEDY = "If a server's disk has been full, free space an
 
 export const SERVER_UPGRADE_REMEDY = `install nats-server ${SERVER_VERSION_MIN} or newer, one server at a time`
 
-export function* checkServerVersions(servers: ReadonlyArray<ServerReport>): Generator<DoctorFinding> {
-  for (const { name, version } of servers)
-    if (!isSupportedServerVersion(version))
-      yield {
-        found: `server ${name} runs nats-server ${version}, a version that can lose JetStream streams and their data`,
-        remedy: SERVER_UPGRADE_REMEDY,
-      }
+export function* checkServerVersions(
+  manifest: Manifest,
+  servers: ReadonlyArray<ServerReport>,
+): Generator<DoctorFinding | DoctorWarning> {
+  const isAccepted = acceptedRisksOf(manifest).includes("old-server")
+  for (const { name, version } of servers) {
+    if (isSupportedServerVersion(version)) continue
+    const found = `server ${name} runs nats-server ${version}, a version that can lose JetStream streams and their data`
+    yield {
+      found,
+      remedy: SERVER_UPGRADE_REMEDY,
+      ...(isAccepted && isUsableServerVersion(version) && { isWarning: true }),
+    }
+  }
 }
 
 export function* checkFsync(

@@ -39,8 +39,8 @@ export const ExistingClusterSchema = z
     accept: z
       .array(
         z.enum(
-          ["sync-interval", "unverified-sync-interval"],
-          "must be sync-interval or unverified-sync-interval",
+          ["sync-interval", "unverified-sync-interval", "old-server"],
+          "must be sync-interval, unverified-sync-interval or old-server",
         ),
       )
       .default([])

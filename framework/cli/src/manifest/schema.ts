@@ -1,4 +1,5 @@
 import { millisecondsOf } from "@lockstep/actor"
+import { isSupportedServerVersion, SERVER_VERSION_MIN } from "@lockstep/nats"
 import * as z from "zod"
 import { RateLimitsSchema } from "./rate-limits.ts"
 import { ExistingClusterSchema } from "./existing-cluster-schema.ts"
@@ -21,6 +22,19 @@ const server = z.strictObject({
     .default(6222)
     .describe("Port on which this NATS server accepts cluster connections from the other NATS servers."),
 })
+
+const SERVER_IMAGE = `nats:${SERVER_VERSION_MIN}-alpine`
+
+/** The tag must name a full version, so that all servers run the same one. Their probes need Alpine's shell. */
+const serverImage = z
+  .string()
+  .refine(
+    (image) =>
+      isSupportedServerVersion(
+        /^[a-z\d][\w.:/-]*:(\d+\.\d+\.\d+)-alpine[\w.-]*(@sha256:[a-f\d]{64})?$/.exec(image)?.[1] ?? "",
+      ),
+    `must be an Alpine image of nats-server ${SERVER_VERSION_MIN} or newer, with a tag as in ${SERVER_IMAGE}`,
+  )
 
 const replica = z.strictObject({
   name,
@@ -123,6 +137,7 @@ export const ManifestSchema = z.strictObject({
         "Maximum size of one partition's log. Each server that stores a copy of the log needs this much disk space for the copy.",
       ),
     servers: z.array(server).min(1, "must list at least one server"),
+    image: serverImage.default(SERVER_IMAGE).describe("The servers' image, for Compose and Kubernetes."),
   }),
   replicas: z
     .array(replica)

@@ -1,4 +1,3 @@
-import { SERVER_VERSION_MIN } from "@lockstep/nats"
 import { derivedKindOf } from "@lockstep/runtime"
 import { natsAccountsOf } from "../keys/permissions.ts"
 import { type Manifest, manifestOfGroup, natsServerUrlOf } from "../manifest/manifest.ts"
@@ -22,7 +21,8 @@ import { serverReadinessCommand } from "./server-readiness.ts"
  * server configuration.
  */
 export function natsChartValues(manifest: Manifest): object {
-  const { servers } = manifest.log
+  const { servers, image } = manifest.log
+  const [repository, tag] = image.split(/:(?=\d+\.)/) // the tag keeps a digest, and the repository a port
   const [name, labels, { own }] = [
     resourceNameOf(manifest, "nats"),
     kubernetesLabelsOf(manifest, "nats"),
@@ -34,7 +34,7 @@ export function natsChartValues(manifest: Manifest): object {
     tlsCA: { enabled: true, secretName: name, key: CA_FILE_NAME, dir: CERTIFICATES_DIR },
     config: config(manifest),
     container: {
-      image: { tag: `${SERVER_VERSION_MIN}-alpine` },
+      image: { repository, tag },
       // the chart sorts these variables, and each can refer only to earlier ones; the server parses them as
       // configuration, hence the quotes
       env: {

@@ -10,6 +10,7 @@ export function rolloutScript(manifest: Manifest, names: ReadonlyArray<string>, 
 set -eu
 cd "$(dirname "$0")"
 image=${image}
+server_image=${manifest.log.image}
 servers="${named("server-")}"
 replicas="${named("replica-")}"
 ${BUILD}${hasPlacedGroup(manifest) ? DRAIN : ""}${ROLLOUT}${names.includes("gateway") ? "recreate --wait gateway\n" : ""}${names.includes("backup") ? "docker compose up -d backup\n" : ""}`
@@ -62,6 +63,15 @@ fi
 const ROLLOUT = String.raw`# A new key works only after the servers have loaded it.
 for server in $(docker compose ps --services --status running); do
   case $server in server-*) docker compose exec -T "$server" kill -HUP 1 ;; esac
+done
+
+# The servers get a new image first, because new replicas may refuse the old one.
+for server in $servers; do
+  for container in $(docker compose ps -aq "$server"); do
+    [ "$(docker inspect -f '{{.Config.Image}}' "$container")" != "$server_image" ] || continue
+    docker compose up -d --wait --no-deps --no-recreate $servers
+    recreate --wait "$server"
+  done
 done
 
 outdated=no

@@ -1,6 +1,5 @@
 import { isIP, isIPv6 } from "node:net"
 import { join, resolve } from "node:path"
-import { SERVER_VERSION_MIN } from "@lockstep/nats"
 import { serverConfig } from "../keys/server-config.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import { type GatewayManifest, listenAddressOf, withGateway } from "../manifest/gateway.ts"
@@ -36,7 +35,6 @@ import {
 import { gracePeriodSeconds, memoryEnvironment } from "./replica.ts"
 import { MONITOR_ADDRESS, serverReadinessCommand } from "./server-readiness.ts"
 
-const SERVER_IMAGE = `nats:${SERVER_VERSION_MIN}-alpine`
 /**
  * The user id that the containers run as. This is the user who ran `lockstep render`, because only that user
  * can read the key files. If that user is root, an unprivileged id is used instead.
@@ -77,7 +75,7 @@ export function render(manifest: Manifest, { out, release }: RenderPaths): Rende
     services: {
       ...Object.fromEntries(all.map(({ name, settings }) => [name, settings])),
       ...backups,
-      volumes: chownVolumesService(names),
+      volumes: chownVolumesService(manifest, names),
     },
     volumes: Object.fromEntries(names.map((name) => [name, {}])),
     networks: { default: { name: `lockstep-${manifest.group}` } },
@@ -126,7 +124,7 @@ function serverService(manifest: Manifest, server: ManifestServer): Service {
     ...tlsPaths(server, CONTAINER_PATHS.keys),
   })
   const settings = {
-    image: SERVER_IMAGE,
+    image: manifest.log.image,
     command: ["nats-server", "-c", `${CONTAINER_PATHS.keys}/server.conf`],
     networks: { default: { aliases: [server.host] } },
     stop_grace_period: "60s",
@@ -200,7 +198,7 @@ function backupServices(manifest: Manifest, schedule: BackupSchedule, image: str
     },
     // Docker creates a missing folder for root. One that holds files keeps its owner.
     "backup-folder": {
-      image: SERVER_IMAGE,
+      image: manifest.log.image,
       entrypoint: ["sh", "-c", `[ -n "$(ls -A ${backups})" ] || chown ${CONFINED.user} ${backups}`],
       network_mode: "none",
       volumes: [volume],
@@ -256,9 +254,9 @@ function supervisionSettings(name: string, readiness: ReadonlyArray<string>): ob
 /**
  * A one-shot service that gives the containers' user ownership of the volumes. New volumes are owned by root.
  */
-function chownVolumesService(names: ReadonlyArray<string>): object {
+function chownVolumesService(manifest: Manifest, names: ReadonlyArray<string>): object {
   return {
-    image: SERVER_IMAGE,
+    image: manifest.log.image,
     entrypoint: ["chown", CONFINED.user, ...names.map((name) => `/volumes/${name}`)],
     network_mode: "none",
     volumes: names.map((name) => `${name}:/volumes/${name}`),

@@ -11,7 +11,7 @@ import { type ReconnectingConnection, openReconnectingConnection } from "./recon
 import { isMisconfiguration, remedyFor } from "./rejection.ts"
 import type { GreetingTimes } from "./slow-server.ts"
 import { Login, type LoginOptions } from "../auth/login.ts"
-import { isSupportedServerVersion, SERVER_VERSION_MIN } from "./supported-version.mjs"
+import { isUsableServerVersion, SERVER_VERSION_MIN } from "./supported-version.mjs"
 
 /**
  * The servers and credentials of a connection. Shared by `connect`, `host` and the administration functions.
@@ -230,7 +230,7 @@ export async function openConnection(
   const { nats } = opened
   const version = nats.info?.version
   try {
-    if (version === undefined || !isSupportedServerVersion(version))
+    if (version === undefined || !isUsableServerVersion(version))
       throw new ServerTooOld(version ?? "(unknown version)")
     if (needs === "log") await checkJetStream({ nats, jetStreamDomain })
   } catch (cause) {

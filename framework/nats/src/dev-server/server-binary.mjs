@@ -15,7 +15,14 @@ import {
 import { SERVER_VERSION_MIN } from "../connection/supported-version.mjs"
 import { SERVER_SOURCES } from "./server-sources.mjs"
 
-/** @import { InstallOptions, ServerSource } from "./server-sources.mjs" */
+/** @import { ServerSource } from "./server-sources.mjs" */
+
+/**
+ * Options for installing nats-server.
+ *
+ * @typedef {object} InstallOptions
+ * @property {string} cache Cache directory. The binary is stored in its folder `nats-server`.
+ */
 
 /** A work directory older than this was left behind by a killed process. */
 const ABANDONED_MS = 3_600_000
@@ -90,7 +97,7 @@ async function obtain(wanted) {
     return { _tag: "Missing", detail }
   }
   try {
-    return await installFromFirstSource(SERVER_SOURCES, { wanted, work, target })
+    return await installFromFirstSource(SERVER_SOURCES, { work, target })
   } finally {
     await rm(work, { recursive: true, force: true, maxRetries: 10 })
   }
@@ -100,13 +107,13 @@ async function obtain(wanted) {
  * Tries each source in order, and moves the first supported binary to `target`.
  *
  * @param {ReadonlyArray<ServerSource>} sources
- * @param {{ wanted: InstallOptions, work: string, target: string }} places
+ * @param {{ work: string, target: string }} places
  * @returns {Promise<Obtained>}
  */
-async function installFromFirstSource(sources, { wanted, work, target }) {
+async function installFromFirstSource(sources, { work, target }) {
   const reasons = []
   for (const { name, about, hindrance, get } of sources) {
-    const skipReason = hindrance?.(wanted)
+    const skipReason = hindrance?.()
     if (skipReason !== undefined) {
       reasons.push(`${name}: ${skipReason}`)
       continue
@@ -114,7 +121,7 @@ async function installFromFirstSource(sources, { wanted, work, target }) {
     if (about !== undefined) logProgress(`trying ${name} (${about}) …`)
     const startedMs = performance.now()
     try {
-      const file = await get(await mkdtemp(join(work, "way-")), wanted)
+      const file = await get(await mkdtemp(join(work, "way-")))
       const versionOutput = await readVersionOutput(file)
       const problem = findVersionProblem(versionOutput)
       if (problem !== undefined) throw new Error(`the installed binary is unusable: ${problem}`)
@@ -138,9 +145,9 @@ async function installFromFirstSource(sources, { wanted, work, target }) {
     `Do one of the following, then try again:\n` +
     `  - put nats-server ${SERVER_VERSION_MIN} or newer on PATH (brew install nats-server, or download a release of nats-io/nats-server)\n` +
     `  - set NATS_SERVER=/path/to/nats-server to use a binary that is not on PATH\n` +
-    `  - on Debian or Ubuntu, install apt, dpkg and debian-archive-keyring (set DEBIAN_MIRROR to use another mirror)\n` +
+    `  - if Debian has that version, install apt, dpkg and debian-archive-keyring (set DEBIAN_MIRROR to use another mirror)\n` +
     `  - allow access to the GitHub releases of nats-io/nats-server, or set LOCKSTEP_NATS_RELEASES to a mirror\n` +
-    `  - put Go 1.26 or newer on PATH, with access to a Go module proxy`
+    `  - put Go 1.27 or newer on PATH, with access to a Go module proxy`
   return { _tag: "Missing", detail }
 }
 

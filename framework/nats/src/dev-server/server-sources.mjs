@@ -10,31 +10,9 @@ import { findBinaryProblem, serverFileName } from "./server-version.mjs"
 import { isSupportedServerVersion, SERVER_VERSION_MIN } from "../connection/supported-version.mjs"
 import { readZipEntry } from "./zip.mjs"
 
-/**
- * SHA-256 checksums of the `SERVER_VERSION_MIN` release archives, as in the release's SHA256SUMS file. Update
- * them together with the version.
- *
- * @type {Readonly<Record<string, string>>}
- */
-const ARCHIVE_SHA256 = {
-  "darwin-amd64": "3cba5976a4fbd022669d3401cab4147faeb2b4c079712c882edb9ae4e52feb06",
-  "darwin-arm64": "ed0fe39222ec2e317c4d0e1a9cdc16c63ec523d94f9355d24a902a4db2655ffd",
-  "linux-amd64": "bf5edc7b1ce98e885c368cb43a886eb148dc5d0551d99f3cf6141fb5e1954c70",
-  "linux-arm64": "e2fbab4cad7d3c76e3052eb959570393c9d73ba756b70bf8e9eea61e9ae6d49c",
-  "windows-amd64": "4f7edfa376750b2720463bd22766ed469a5f13f378a643097866fcd953cbf7e3",
-  "windows-arm64": "888a62b665b3123edde84c2e39751e4d9ced1e0dc7a7a234a40c53f2bba40b6f",
-}
 const RELEASES = "https://github.com/nats-io/nats-server/releases/download"
 const RELEASE_S_MAX = 120
 const RELEASE_BYTES_MAX = 100_000_000
-
-/**
- * Options for installing nats-server.
- *
- * @typedef {object} InstallOptions
- * @property {string} cache Cache directory. The binary is stored in its folder `nats-server`.
- * @property {string} [sha256] Expected checksum of the release archive. Default: the official one.
- */
 
 /**
  * One method of obtaining a nats-server binary.
@@ -42,8 +20,8 @@ const RELEASE_BYTES_MAX = 100_000_000
  * @typedef {object} ServerSource
  * @property {string} name
  * @property {string} [about] Expected duration. Sources without it are tried silently.
- * @property {(wanted: InstallOptions) => string | undefined} [hindrance] Returns a reason to skip it.
- * @property {(work: string, wanted: InstallOptions) => Promise<string>} get Puts a binary in `work`.
+ * @property {() => string | undefined} [hindrance] Returns a reason to skip it.
+ * @property {(work: string) => Promise<string>} get Puts a binary in `work`.
  */
 
 /** @type {ReadonlyArray<ServerSource>} */
@@ -63,7 +41,7 @@ export const SERVER_SOURCES = [
   },
   {
     name: "go install",
-    about: "30 to 60 s, at most 5 minutes",
+    about: "1 to 2 minutes, at most 10",
     hindrance: () => describeMissingTool("go"),
     get: fromGo,
   },
@@ -173,24 +151,27 @@ function releasePlatform() {
 }
 
 /** @type {NonNullable<ServerSource["hindrance"]>} */
-function releaseSkipReason({ sha256 = ARCHIVE_SHA256[releasePlatform()] }) {
+function releaseSkipReason() {
   if (process.env["LOCKSTEP_NATS_RELEASES"] === "off") return "disabled by LOCKSTEP_NATS_RELEASES=off"
-  if (sha256 === undefined) return `no release checksum is known for ${releasePlatform()}`
   return process.platform === "win32" ? undefined : describeMissingTool("tar")
 }
 
 /**
- * Downloads the official release. `LOCKSTEP_NATS_RELEASES` selects a mirror with the same layout, such as
- * `v2.15.1/nats-server-v2.15.1-linux-amd64.tar.gz`. The mirror need not be trusted, because the checksum is
- * verified.
+ * Downloads the official release, and verifies it against the release's SHA256SUMS. `LOCKSTEP_NATS_RELEASES`
+ * selects a mirror with the same layout, such as `v2.15.4/nats-server-v2.15.4-linux-amd64.tar.gz`. The list
+ * comes from the same place, so it detects damage, but not a dishonest mirror.
  *
  * @type {ServerSource["get"]}
  */
-async function fromRelease(work, { sha256 = ARCHIVE_SHA256[releasePlatform()] }) {
+async function fromRelease(work) {
   const releases = (process.env["LOCKSTEP_NATS_RELEASES"] || RELEASES).replace(/\/+$/, "")
   const name = `nats-server-v${SERVER_VERSION_MIN}-${releasePlatform()}`
   const isZip = process.platform === "win32"
-  const url = `${releases}/v${SERVER_VERSION_MIN}/${name}.${isZip ? "zip" : "tar.gz"}`
+  const [folder, archiveName] = [`${releases}/v${SERVER_VERSION_MIN}`, `${name}.${isZip ? "zip" : "tar.gz"}`]
+  const sums = String(await download(`${folder}/SHA256SUMS`)).split("\n")
+  const [sha256] = sums.map((line) => line.split(/[\s*]+/)).find(([, file]) => file === archiveName) ?? []
+  if (sha256 === undefined) throw new Error(`${folder}/SHA256SUMS does not list ${archiveName}`)
+  const url = `${folder}/${archiveName}`
   const archive = await download(url)
   const found = createHash("sha256").update(archive).digest("hex")
   if (found !== sha256)
@@ -229,7 +210,7 @@ async function download(url) {
 
 /** @type {ServerSource["get"]} */
 async function fromGo(work) {
-  await runCommand("go", ["install", `github.com/nats-io/nats-server/v2@v${SERVER_VERSION_MIN}`], 300, {
+  await runCommand("go", ["install", `github.com/nats-io/nats-server/v2@v${SERVER_VERSION_MIN}`], 600, {
     env: { ...process.env, GOBIN: work, CGO_ENABLED: "0" },
   })
   return join(work, serverFileName())

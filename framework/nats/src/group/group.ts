@@ -420,7 +420,7 @@ export async function describeGroup(
   // Servers in other clusters also reply, but never hold this log.
   const cluster = first?.cluster?.name
   const near = settings?.filter((one) => cluster === undefined || (one.cluster ?? cluster) === cluster)
-  checkServerVersions(near, options.environment)
+  checkServerVersions(connection, near, options)
   checkFsyncSettings(near, options)
   if (first === undefined) throw new UnknownGroup(group, await listGroups(connection))
   checkLogConfig(first.config, options)

@@ -1,7 +1,11 @@
 import type { GroupName, Partition } from "@lockstep/core"
 import type { StreamConfig } from "@nats-io/jetstream"
 import { type Connection, ServerTooOld } from "../connection/connection.ts"
-import { isSupportedServerVersion } from "../connection/supported-version.mjs"
+import {
+  isSupportedServerVersion,
+  isUsableServerVersion,
+  SERVER_VERSION_MIN,
+} from "../connection/supported-version.mjs"
 import { parseLogIdentity } from "../auth/signed-log.ts"
 import { allEntriesSubject, streamName } from "../log/subjects.ts"
 
@@ -17,6 +21,7 @@ export type Environment = "development" | "production"
  * - `"single-copy-log"`: the log has one copy, so one disk failure loses acknowledged writes.
  * - `"sync-interval"`: the servers acknowledge entries before they reach disk.
  * - `"unverified-sync-interval"`: the servers' `sync_interval` cannot be read.
+ * - `"old-server"`: a server is older than 2.15.4, so it can delete a log that it cannot open.
  * - `"other-engine"`: the replica executes although its JavaScript engine differs from the active build's.
  * - `"unverified-callers"`: an unsigned group trusts the `callerName` that a client claims.
  * - `"removed-class-data"`: a class is removed although it has data, which stays stored and unused.
@@ -25,6 +30,7 @@ export type AcceptedRisk =
   | "single-copy-log"
   | "sync-interval"
   | "unverified-sync-interval"
+  | "old-server"
   | "other-engine"
   | "unverified-callers"
   | "removed-class-data"
@@ -87,7 +93,7 @@ export class UnsafeSetting extends Error {
     readonly accept?: AcceptedRisk
   }) {
     const found = JSON.stringify(unsafe.found) ?? "not set"
-    const inManifest = unsafe.accept?.endsWith("sync-interval")
+    const inManifest = /sync-interval|old-server/.test(unsafe.accept ?? "")
       ? " In a manifest, that is existingCluster.accept."
       : ""
     const accept =
@@ -222,17 +228,29 @@ export async function readFsyncSettings(
 }
 
 /**
- * Throws {@link ServerTooOld} if any server in the cluster is too old, not only the connected one. Does
- * nothing in development.
+ * Throws {@link ServerTooOld} or {@link UnsafeSetting} if any server in the cluster is too old. Without
+ * `settings`, only the connected server's version is known. Does nothing in development.
  */
 export function checkServerVersions(
+  { nats: { info } }: Connection,
   settings: ReadonlyArray<ServerFsyncSetting> | undefined,
-  environment: Environment,
+  options: { readonly environment: Environment; readonly accept: ReadonlyArray<AcceptedRisk> },
 ): void {
-  if (environment === "development") return
-  for (const { server, version } of settings ?? [])
-    if (version !== undefined && !isSupportedServerVersion(version))
-      throw new ServerTooOld(`${version} (${server})`)
+  if (options.environment === "development") return
+  const connected = info?.jetstream === true ? [{ server: info.server_name, version: info.version }] : []
+  for (const { server, version } of settings ?? connected) {
+    if (version === undefined || isSupportedServerVersion(version)) continue
+    if (!isUsableServerVersion(version)) throw new ServerTooOld(`${version} (${server})`)
+    if (!options.accept.includes("old-server"))
+      throw new UnsafeSetting({
+        where: `server ${server}`,
+        setting: "version",
+        found: version,
+        wanted: `${SERVER_VERSION_MIN} or newer`,
+        why: "an older nats-server deletes a log that it cannot open, and can lose entries at a power failure",
+        accept: "old-server",
+      })
+  }
 }
 
 /**

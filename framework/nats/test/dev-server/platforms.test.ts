@@ -12,7 +12,7 @@ import { findServerBinary, openConnection, startServer } from "@lockstep/nats"
 import { obtainServerBinary, userCacheDir } from "../../src/dev-server/server-binary.mjs"
 
 const REAL = findServerBinary()
-const STAND_IN = "#!/bin/sh\necho nats-server: v2.15.1\n"
+const STAND_IN = "#!/bin/sh\necho nats-server: v2.15.4\n"
 /** Made by Info-ZIP: a licence, and STAND_IN as nats-server.exe, for both Windows platforms. One is deflated. */
 const ZIP = readFileSync(join(import.meta.dirname, "windows-release.zip"))
 const root = mkdtempSync(join(tmpdir(), "lockstep-platforms-"))
@@ -88,18 +88,22 @@ describe("on Windows", () => {
 })
 
 it.each([
-  ["darwin", "arm64", "darwin-arm64.tar.gz", "nats-server", "ed0fe392"],
-  ["darwin", "x64", "darwin-amd64.tar.gz", "nats-server", "3cba5976"],
-  ["linux", "arm64", "linux-arm64.tar.gz", "nats-server", "e2fbab4c"],
-  ["win32", "x64", "windows-amd64.zip", "nats-server.exe", "4f7edfa3"],
-  ["win32", "arm64", "windows-arm64.zip", "nats-server.exe", "888a62b6"],
-] as const)("%s on %s checks and installs the release %s", async (platform, arch, ending, binary, pinned) => {
-  const name = `nats-server-v2.15.1-${ending.replace(/\..*/, "")}`
+  ["darwin", "arm64", "darwin-arm64.tar.gz", "nats-server"],
+  ["darwin", "x64", "darwin-amd64.tar.gz", "nats-server"],
+  ["linux", "arm64", "linux-arm64.tar.gz", "nats-server"],
+  ["win32", "x64", "windows-amd64.zip", "nats-server.exe"],
+  ["win32", "arm64", "windows-arm64.zip", "nats-server.exe"],
+] as const)("%s on %s checks and installs the release %s", async (platform, arch, ending, binary) => {
+  const name = `nats-server-v2.15.4-${ending.replace(/\..*/, "")}`
   writeProgram(`${name}/${binary}`, STAND_IN)
   const archive = platform === "win32" ? ZIP : execFileSync(tar, ["-cz", name], { cwd: folder })
-  await using mirror = createServer(({ url }, response) =>
-    url === `/v2.15.1/nats-server-v2.15.1-${ending}` ? response.end(archive) : response.writeHead(404).end(),
-  )
+  const sha256 = createHash("sha256").update(archive).digest("hex")
+  let listed = "0".repeat(64)
+  await using mirror = createServer(({ url }, response) => {
+    if (url === "/v2.15.4/SHA256SUMS") response.end(`${listed}  nats-server-v2.15.4-${ending}\n`)
+    else if (url === `/v2.15.4/nats-server-v2.15.4-${ending}`) response.end(archive)
+    else response.writeHead(404).end()
+  })
   await once(mirror.listen(0, "127.0.0.1"), "listening")
   vi.stubEnv("LOCKSTEP_NATS_RELEASES", `http://127.0.0.1:${(mirror.address() as AddressInfo).port}`) // TCP
   if (platform !== "win32") symlinkSync(tar, join(folder, "tar"))
@@ -107,11 +111,12 @@ it.each([
   vi.spyOn(process, "platform", "get").mockReturnValue(platform)
   vi.spyOn(process, "arch", "get").mockReturnValue(arch)
   vi.spyOn(process.stderr, "write").mockReturnValue(true)
-  const [cache, sha256] = [join(folder, "cache"), createHash("sha256").update(archive).digest("hex")]
+  const cache = join(folder, "cache")
   expect(await obtainServerBinary({ cache })).toMatchObject({
-    detail: expect.stringContaining(`expected SHA-256 ${pinned}`),
+    detail: expect.stringContaining(`expected SHA-256 ${listed}`),
   })
+  listed = sha256
   const file = join(cache, "nats-server", binary)
-  expect(await obtainServerBinary({ cache, sha256 })).toEqual({ _tag: "Found", file })
+  expect(await obtainServerBinary({ cache })).toEqual({ _tag: "Found", file })
   expect(readFileSync(file, "utf8")).toContain(STAND_IN)
 })

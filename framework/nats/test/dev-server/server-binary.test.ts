@@ -21,10 +21,10 @@ import { obtainServerBinary, userCacheDir } from "../../src/dev-server/server-bi
 const MODULE = new URL("../../src/dev-server/server-binary.mjs", import.meta.url).href
 const folder = mkdtempSync(join(tmpdir(), "lockstep-binary-"))
 const platform = `${process.platform}-${process.arch === "x64" ? "amd64" : process.arch}`
-const name = `nats-server-v2.15.1-${platform}`
+const name = `nats-server-v2.15.4-${platform}`
 
 // The release archive for the mock mirror. Its nats-server only prints a version.
-const program = "#!/bin/sh\necho nats-server: v2.15.1\n"
+const program = "#!/bin/sh\necho nats-server: v2.15.4\n"
 mkdirSync(join(folder, name))
 writeFileSync(join(folder, name, "nats-server"), program, { mode: 0o755 })
 execFileSync("tar", ["-czf", "archive.tar.gz", name], { cwd: folder })
@@ -40,10 +40,12 @@ symlinkSync(
 )
 
 let requests: Array<string> = []
+let sums = ""
 let respond: RequestListener
 const mirror = createServer((request, response) => {
   requests.push(request.url ?? "")
-  respond(request, response)
+  if (request.url?.endsWith("/SHA256SUMS")) response.end(sums)
+  else respond(request, response)
 })
 let url = ""
 let cache = ""
@@ -60,6 +62,7 @@ afterAll(() => {
 })
 beforeEach(() => {
   requests = []
+  sums = `${"0".repeat(64)}  ${name}.tar.gz.sbom\n${sha256}  ${name}.tar.gz\n`
   respond = (_, response) => response.end(archive)
   cache = mkdtempSync(join(folder, "cache-"))
   vi.stubEnv("PATH", tools)
@@ -71,20 +74,20 @@ afterEach(() => void vi.unstubAllEnvs())
 
 const file = (): string => join(cache, "nats-server/nats-server")
 const failureDetail = async (): Promise<string> => {
-  const obtained = await obtainServerBinary({ cache, sha256 })
+  const obtained = await obtainServerBinary({ cache })
   return obtained._tag === "Missing" ? obtained.detail : "found"
 }
 
 describe("when nats-server is not installed", () => {
   it("concurrent calls download it from the release mirror once, and later calls use the cache", async () => {
-    const all = await Promise.all([1, 2, 3].map(() => obtainServerBinary({ cache, sha256 })))
+    const all = await Promise.all([1, 2, 3].map(() => obtainServerBinary({ cache })))
     expect(all).toEqual(all.map(() => ({ _tag: "Found", file: file() })))
     expect(await obtainServerBinary({ cache })).toEqual({ _tag: "Found", file: file() })
-    expect(requests).toEqual([`/v2.15.1/${name}.tar.gz`])
+    expect(requests).toEqual(["/v2.15.4/SHA256SUMS", `/v2.15.4/${name}.tar.gz`])
     expect(readFileSync(file(), "utf8")).toBe(program)
     expect(readdirSync(join(cache, "nats-server"))).toEqual(["nats-server"])
     expect(stderr.mock.calls.join("")).toMatch(
-      /trying official release.*\n.*2\.15\.1 from official release in/,
+      /trying official release.*\n.*2\.15\.4 from official release in/,
     )
   })
 
@@ -93,12 +96,12 @@ describe("when nats-server is not installed", () => {
       request.url === "/elsewhere"
         ? response.end(archive)
         : response.writeHead(302, { location: "/elsewhere" }).end()
-    expect(await obtainServerBinary({ cache, sha256 })).toEqual({ _tag: "Found", file: file() })
+    expect(await obtainServerBinary({ cache })).toEqual({ _tag: "Found", file: file() })
   })
 
   it("two concurrent processes install it atomically", async () => {
     const code = `import { obtainServerBinary } from ${JSON.stringify(MODULE)}
-      console.log((await obtainServerBinary(${JSON.stringify({ cache, sha256 })})).file)`
+      console.log((await obtainServerBinary(${JSON.stringify({ cache })})).file)`
     const start = () => promisify(execFile)(process.execPath, ["--input-type=module", "-e", code])
     const both = await Promise.all([start(), start()])
     expect(both.map(({ stdout }) => stdout)).toEqual([`${file()}\n`, `${file()}\n`])
@@ -106,12 +109,19 @@ describe("when nats-server is not installed", () => {
   })
 
   it("an archive with the wrong checksum is rejected", async () => {
+    sums = sums.replace(sha256, "1".repeat(64))
     const obtained = await obtainServerBinary({ cache })
     expect(obtained).toMatchObject({
       _tag: "Missing",
       detail: expect.stringMatching(`checksum mismatch .*: expected SHA-256 \\w{64}, got ${sha256}`),
     })
     expect(readdirSync(join(cache, "nats-server"))).toEqual([])
+  })
+
+  it("an archive that the release does not list is not downloaded", async () => {
+    sums = `${sha256}  another.tar.gz\n`
+    expect(await failureDetail()).toContain(`SHA256SUMS does not list ${name}.tar.gz`)
+    expect(requests).toEqual(["/v2.15.4/SHA256SUMS"])
   })
 
   it("a truncated archive is rejected, with or without Content-Length", async () => {
@@ -130,17 +140,17 @@ describe("when nats-server is not installed", () => {
     respond = (_, response) => response.writeHead(404).end()
     expect(await failureDetail()).toMatch(/official release: http.*: HTTP status 404/)
     vi.stubEnv("LOCKSTEP_NATS_RELEASES", "off")
-    expect(await failureDetail()).toBe(`Could not find or install nats-server 2.15.1 or newer. Tried:
+    expect(await failureDetail()).toBe(`Could not find or install nats-server 2.15.4 or newer. Tried:
   - PATH: nats-server was not found
   - Debian package: apt-get is not on PATH
   - official release: disabled by LOCKSTEP_NATS_RELEASES=off
   - go install: go is not on PATH
 Do one of the following, then try again:
-  - put nats-server 2.15.1 or newer on PATH (brew install nats-server, or download a release of nats-io/nats-server)
+  - put nats-server 2.15.4 or newer on PATH (brew install nats-server, or download a release of nats-io/nats-server)
   - set NATS_SERVER=/path/to/nats-server to use a binary that is not on PATH
-  - on Debian or Ubuntu, install apt, dpkg and debian-archive-keyring (set DEBIAN_MIRROR to use another mirror)
+  - if Debian has that version, install apt, dpkg and debian-archive-keyring (set DEBIAN_MIRROR to use another mirror)
   - allow access to the GitHub releases of nats-io/nats-server, or set LOCKSTEP_NATS_RELEASES to a mirror
-  - put Go 1.26 or newer on PATH, with access to a Go module proxy`)
+  - put Go 1.27 or newer on PATH, with access to a Go module proxy`)
   })
 
   it("the error suggests LOCKSTEP_CACHE_DIR if the cache is not writable", async () => {
@@ -164,7 +174,7 @@ describe("when nats-server is installed", () => {
   })
 
   it("an outdated cached binary is replaced by a newer one from PATH", async () => {
-    const old = program.replace("2.15.1", "2.9.9")
+    const old = program.replace("2.15.4", "2.15.1")
     mkdirSync(join(cache, "nats-server"))
     writeFileSync(file(), old, { mode: 0o755 })
     vi.stubEnv("PATH", join(folder, name))

@@ -263,7 +263,7 @@ describe("the servers' fsync setting", () => {
     await using other = await openConnection({ servers: plain.url, name: "test" })
     // With this configuration nothing else replies on the subject, so the test can fake the servers' replies.
     const data = { config: { sync_always: true } }
-    const servers = ["2.15.1", "2.14.7"].map((ver, i) =>
+    const servers = ["2.15.4", "2.14.7"].map((ver, i) =>
       JSON.stringify({ server: { name: `n${i}`, ver }, data }),
     )
     other.nats.subscribe("lockstep.settings", {
