@@ -77,7 +77,7 @@ describe("an existing cluster that grants exactly the printed permissions", { ti
     const routes = ports.slice(3, 6).map((port) => `"nats://127.0.0.1:${port}"`)
     await using servers = new AsyncDisposableStack()
     for (const i of [0, 1, 2]) {
-      const config = `server_name: company-${i}, client_advertise: "localhost:${ports[i]}", max_control_line: 8KB
+      const config = `server_name: company-${i}, client_advertise: "localhost:${ports[i]}"
         jetstream { store_dir: $NATS_STORE, domain: hub }
         cluster { name: company, listen: "127.0.0.1:${ports[3 + i]}", routes: [${routes.join()}] }
         tls { ${tls.files}, handshake_first: true }\n${administrator.config}`
@@ -216,7 +216,7 @@ describe("an existing cluster that grants exactly the printed permissions", { ti
   it("names the cause if a JWT or the TLS settings are wrong", async () => {
     using project = new Project()
     const [administrator, tls, [port]] = [new JwtOperator(), await setUpTls(project), await findFreePorts(1)]
-    const config = `jetstream { ${JETSTREAM} }\ntls { ${tls.files}, handshake_first: true }\n${administrator.config}`
+    const config = `jetstream { ${JETSTREAM} }\ntls { ${tls.files}, handshake_first: true }\nmax_connect_line: 4KB\n${administrator.config}`
     await using _ = await startWith(project, port, config)
     await using plain = await startServer()
     const everything = { publish: [">"], subscribe: [">"] }
@@ -235,7 +235,7 @@ describe("an existing cluster that grants exactly the printed permissions", { ti
     expect(await attempt(administrator.issue(everything, 2))).toContain("user.creds expired at 1970")
     expect(await attempt(new JwtOperator().issue(everything))).toContain("belongs to another cluster")
     const many = Array.from({ length: 500 }, (_item, i) => `subject.${i}`)
-    expect(await attempt(administrator.issue({ ...everything, publish: many }))).toContain("max_control_line")
+    expect(await attempt(administrator.issue({ ...everything, publish: many }))).toContain("max_connect_line")
     expect(await attempt(creds, { tls: {} })).toContain("set `tls.handshakeFirst`")
     expect(await attempt(creds, { servers: plain.url })).toContain("does not use handshake_first")
     expect(await attempt(creds, { tls: { handshakeFirst: true } })).toContain("trust its CA")

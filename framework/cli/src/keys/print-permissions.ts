@@ -72,8 +72,8 @@ function requirementsOf(manifest: Manifest, { account, login, importsSettings, u
     importsSettings &&
       `the system account's service ${SETTINGS.served} (response type: stream), imported as ${SETTINGS.asked}`,
     login === "creds" &&
-      jwtBytes > CONTROL_LINE_BYTES &&
-      `max_control_line of at least ${Math.ceil(jwtBytes / 1024)}KB, because a login carries the whole JWT`,
+      jwtBytes > CONNECT_LINE_BYTES &&
+      `max_connect_line of at least ${Math.ceil(jwtBytes / 1024)}KB, because a login carries the whole JWT`,
     `the users below, who log in with ${LOGINS[login]}`,
   ]
   return [`Account ${account} needs:`, ...lines.flatMap((line) => (line ? `  - ${line}` : []))].join("\n")
@@ -85,8 +85,8 @@ const LOGINS = {
   password: "passwords",
   certificate: "client certificates (verify_and_map)",
 }
-/** The default of nats-server's `max_control_line`. */
-const CONTROL_LINE_BYTES = 4096
+/** The default of nats-server's `max_connect_line`, if its users have JWTs. */
+const CONNECT_LINE_BYTES = 64 * 1024
 /** An upper estimate of a login line: base64 and escapes enlarge the permissions, and the rest is constant. */
 const JWT_GROWTH = 1.4
 const JWT_BYTES_FIXED = 1200

@@ -96,7 +96,7 @@ export function remedyFor(cause: unknown, login: Login): string | undefined {
   if (cause instanceof TlsUnavailable)
     return "Enable TLS on the server. To connect without it, use a nats:// address and do not set `tls`."
   if (/control line/i.test(message))
-    return "The user's JWT is longer than the servers allow. Raise their max_control_line."
+    return "The user's JWT is longer than the servers allow. Raise their max_connect_line (before nats-server 2.15.4: max_control_line)."
   // The TCP reset can arrive before the TLS alert about the certificate, or before a full server's error.
   if (/ECONNRESET|EPIPE/.test(message))
     return "Check that a NATS server is running at that address, and is below its max_connections. If the server requires a client certificate, set `tls.certFile`."
