@@ -1,8 +1,7 @@
-import { ClientId, CORE_ENTRIES, GroupName, Partition } from "@lockstep/core"
-import { append, openConnection } from "@lockstep/nats"
+import { GroupName } from "@lockstep/core"
+import { openConnection } from "@lockstep/nats"
 import { changeOutbox, planSplit } from "@lockstep/operator"
-import { encodeEventPoll, type ReplicationMode } from "@lockstep/replication"
-import { ask, STATUS } from "@lockstep/runtime"
+import type { ReplicationMode } from "@lockstep/replication"
 import {
   type ActorContext,
   Command,
@@ -10,13 +9,11 @@ import {
   erasureCoded,
   primaryBackup,
   Replicated,
-  splitGroup,
   type SplitRisks,
   stateMachine,
 } from "lockstep"
 import { develop } from "lockstep/develop"
 import { expect, it, onTestFinished } from "vitest"
-import { serve } from "../../framework/runtime/src/control/serve.ts"
 
 const BYZANTINE = { faults: 1, faultModel: "byzantine" } as const
 const group = GroupName("main")
@@ -42,7 +39,7 @@ async function start(mode: ReplicationMode = stateMachine(BYZANTINE)) {
       () => "accepted",
       ({ reason, message }) => `${reason}: ${message}`,
     )
-  return { servers, hosts, client, connection, feed, verdictOn }
+  return { hosts, connection, feed, verdictOn }
 }
 
 it.for([
@@ -64,30 +61,6 @@ it.for([
   await expect.poll(() => verdictOn(32)).toBe("accepted")
 })
 
-it("callers and subscribers of an earlier release are named, and can be accepted", async () => {
-  const { servers, hosts, client, connection, verdictOn } = await start()
-  expect(await verdictOn(2)).toBe("accepted")
-
-  // These ids lack the mark of a client that reads `Moved`.
-  const [caller, subscriber] = [ClientId("till--rq0123_0"), ClientId("report--rq4567")]
-  const opening = CORE_ENTRIES.encode("Opening", { client: caller, number: 1 })
-  await append(connection, { group, partition: Partition(0), writer: { client: caller } }, opening)
-  const poll = {
-    client: subscriber,
-    subscription: 1,
-    type: "Feed",
-    logId: client.group.logIds[0] ?? "",
-    number: 0,
-  }
-  for (const { replica } of hosts)
-    connection.publish(`ask.main.events-0.${replica}`, encodeEventPoll({ _tag: "Locate", ...poll }))
-
-  await expect.poll(() => verdictOn(2)).toMatch(/^old-callers: .*split: report, till\..*`acceptOldCallers`/)
-  expect(await splitGroup({ servers, partitions: 2, acceptOldCallers: true })).toMatchObject({
-    partitions: 2,
-  })
-})
-
 it("a group with paused channels or a stopped replica is refused", async () => {
   const { hosts, connection, verdictOn } = await start()
   await changeOutbox(connection, { group, change: { _tag: "Pause", isPaused: true } })
@@ -95,17 +68,6 @@ it("a group with paused channels or a stopped replica is refused", async () => {
 
   await hosts[2]?.drain()
   expect(await verdictOn(2)).toMatch(/^unready: .*replica r2 does not respond/)
-})
-
-it("a group with a replica of an earlier release is refused", async () => {
-  const { hosts, connection, verdictOn } = await start()
-  const reports = await ask(STATUS, { connection, group }, undefined, { replicas: ["r2"], timeoutMs: 5000 })
-  const earlier = reports.get("r2")
-  Reflect.deleteProperty(earlier ?? {}, "splits")
-  await hosts[2]?.drain()
-  onTestFinished(serve(STATUS, { connection, group, replica: "r2" }, () => earlier))
-
-  expect(await verdictOn(2)).toMatch(/^unfit: .*replica r2 runs an earlier version.*upgrade it/)
 })
 
 it("a group with erasure-coded checkpoints is refused", async () => {

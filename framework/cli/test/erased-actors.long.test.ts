@@ -1,24 +1,11 @@
-import { appendFileSync, cpSync, globSync, mkdirSync, rmSync } from "node:fs"
+import { appendFileSync, cpSync, globSync } from "node:fs"
 import { basename } from "node:path"
 import { GroupName, Partition } from "@lockstep/core"
-import { describeGroup, openConnection, truncateLog, updateStream } from "@lockstep/nats"
-import {
-  type GroupStatusSnapshot,
-  votingPartitionsOf,
-  watchForErasures,
-  record,
-} from "@lockstep/operator/readers"
-import type { Failure } from "@lockstep/operator/text"
+import { openConnection, truncateLog, updateStream } from "@lockstep/nats"
 import { connectDynamic } from "lockstep/dynamic"
-import { expect, it, onTestFinished } from "vitest"
-import { Deployment } from "../src/deployment/deployment.ts"
+import { expect, it } from "vitest"
 import { connectionOptionsOf, operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
-import { findErasures } from "../src/rescue/rescue.ts"
-import { RescueSources } from "../src/rescue/sources.ts"
-import { checkErasures } from "../src/upgrade/erasure-check.ts"
-import { rescuingErased } from "../src/upgrade/erasure-watch.ts"
-import type { GroupUpgrade } from "../src/upgrade/plan.ts"
 import { Deployed } from "./deployed.ts"
 
 // A group with erasure coding keeps the rules that its log names while a voter is down, but not for a class with `values`.
@@ -70,26 +57,10 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   const pay = async () => (await client.call("Old", "ada", "add", [20], { idempotencyKey: "order" })).result
   await pay()
 
-  await using groups = await Deployment.openAll(await Deployment.readProject(file), 60_000)
-  const asOld = (survey: GroupStatusSnapshot) => ({
-    ...survey,
-    replicas: survey.replicas.map((one) => Object.assign(one, { salvages: undefined })),
-  })
-  const [deployment, before] = [groups[0], asOld(await bank.survey())]
-  const upgrade = { deployment, before, label: "", candidate: deployment?.classes } as unknown as GroupUpgrade
-  await expect(checkErasures(upgrade, undefined)).rejects.toThrow(
-    /erases 1 actor.*Old "ada" \(state\.notes\[0\] is an instance of Fee/,
-  )
   const foreseen = await bank.succeed("rescue")
 
   await client.call("New", "ada", "note", [])
-  const group = { connection, group: "bank", mode: upgrade.deployment.classes.mode }
-  const endWatch = await watchForErasures(group, async () => asOld(await bank.survey()))
   expect((await bank.project.run("backup", "after.backup")).stderr).toContain("lacks 1 erased actor")
-  const erasure = await endWatch?.().catch((cause: Failure) => cause)
-  expect(erasure?.message).toContain("has erased 1 actor of group bank")
-  const recording = /--from (\S+)/.exec(erasure?.next ?? "")?.[1] ?? ""
-  onTestFinished(() => rmSync(recording, { recursive: true }))
   const replace = (...flags: Array<string>) => bank.project.run("restore", "--replace", "--dry-run", ...flags)
   expect(await replace("after.backup")).toMatchObject({
     code: 3,
@@ -107,7 +78,6 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
     expect(findings.replaceAll(/\s+/g, " ")).toContain(found)
 
   expect(await bank.project.run("rescue", "--from", "after.backup")).toMatchObject({ code: 1, stdout: "" })
-  expect(globSync(`${recording}/*`)).toHaveLength(2)
   const rescued = foreseen.replace(',"foreseen":true', "")
   expect([await bank.succeed("rescue"), await bank.succeed("rescue", "--from", "before.backup")]).toEqual([
     rescued,
@@ -122,53 +92,30 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   appendFileSync(files().find((one) => basename(one).split(".").length === 3) ?? "", "\ntorn li")
   collect()
 
-  // This call follows the gate, and the log loses it before the upgrade ends.
-  const home = process.cwd()
-  process.chdir(bank.project.path("."))
-  onTestFinished(() => process.chdir(home))
-  const { mode, actors } = upgrade.deployment.classes
-  // Under traffic, the logs' ends in a survey are older than the replicas' reports.
-  const partitions = async () => {
-    const now = await bank.survey()
-    const logs = Array.from(now.logs, (log) => ({ ...log, lastSeq: 1 }))
-    return votingPartitionsOf({ connection, mode, survey: { ...now, logs } })
-  }
-  mkdirSync("killed")
-  const killed = await Promise.all((await partitions()).map((one) => record(one, "killed")))
-  const upgrading = rescuingErased([upgrade], undefined, async () => {
-    await client.call("Old", "bob", "add", [7])
-    await client.call("Old", "bob", "grow", [])
-    await client.call("Old", "bob", "skip", [])
-    await bank.succeed("backup", "upgrade.backup")
-    for (const one of killed) one[Symbol.dispose]()
-    bank.supervisor.start("replica-r2")
-    await bank.succeed("apply")
-    const lastSeq = (await bank.survey()).logs[0]?.lastSeq ?? NaN
-    expect((await bank.project.run("import", "foreseen.jsonl")).stderr).toContain("before the erasure")
-    bank.project.write("restored.jsonl", foreseen.replace("foreseen", "beforeRestore"))
-    expect((await bank.project.run("import", "restored.jsonl")).stderr).toContain(
-      "before the group was restored",
-    )
-    await bank.succeed("import", "rescued.jsonl")
-    for (const flag of ["--ignore-version", "--skip=balance"])
-      expect((await bank.project.run("import", "--overwrite", flag, "rescued.jsonl")).stderr).toContain(
-        "a rescued row needs",
-      )
-    expect([await pay(), await add("Old", 1), await add("New", 1)]).toEqual([120, 121, 101])
-    expect(await bank.succeed("import", "--overwrite", "foreseen.jsonl")).toContain("1 not erased")
-    expect(JSON.parse(await bank.succeed("rescue")).key).toBe("bob") // the imported actor is left out
-    await client.call("Old", "ada", "skip", [])
-    await bank.succeed("backup", "adopted.backup")
-    await truncateLog(connection, { group: GroupName("bank"), partition: Partition(0) }, lastSeq)
-  })
-  const failure = await upgrading.catch(String)
-  expect(failure).toContain("has erased 1 actor")
-  const found = await findErasures(
-    await partitions(),
-    actors,
-    new RescueSources(["killed"], await describeGroup(connection, GroupName("bank"))),
+  // The log loses these calls, so only the replicas' files have them.
+  await client.call("Old", "bob", "add", [7])
+  await client.call("Old", "bob", "grow", [])
+  await client.call("Old", "bob", "skip", [])
+  await bank.succeed("backup", "upgrade.backup")
+  bank.supervisor.start("replica-r2")
+  await bank.succeed("apply")
+  const lastSeq = (await bank.survey()).logs[0]?.lastSeq ?? NaN
+  expect((await bank.project.run("import", "foreseen.jsonl")).stderr).toContain("before the erasure")
+  bank.project.write("restored.jsonl", foreseen.replace("foreseen", "beforeRestore"))
+  expect((await bank.project.run("import", "restored.jsonl")).stderr).toContain(
+    "before the group was restored",
   )
-  expect(found.get('Old "bob"')).toMatchObject({ isOverwritten: false })
+  await bank.succeed("import", "rescued.jsonl")
+  for (const flag of ["--ignore-version", "--skip=balance"])
+    expect((await bank.project.run("import", "--overwrite", flag, "rescued.jsonl")).stderr).toContain(
+      "a rescued row needs",
+    )
+  expect([await pay(), await add("Old", 1), await add("New", 1)]).toEqual([120, 121, 101])
+  expect(await bank.succeed("import", "--overwrite", "foreseen.jsonl")).toContain("1 not erased")
+  expect(JSON.parse(await bank.succeed("rescue")).key).toBe("bob") // the imported actor is left out
+  await client.call("Old", "ada", "skip", [])
+  await bank.succeed("backup", "adopted.backup")
+  await truncateLog(connection, { group: GroupName("bank"), partition: Partition(0) }, lastSeq)
   expect((await bank.project.run("rescue", "--from", "before.backup")).stderr).toMatch(
     /no longer has entry[^]*"bob" is erased/,
   )
@@ -179,11 +126,10 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   })
   collect()
   expect(await bank.project.run("rescue")).toMatchObject({ code: 1, stdout: "" })
-  expect(JSON.parse(await bank.succeed("rescue", ...from))).toMatchObject({
-    key: "bob",
-    state: { balance: 7 },
-  })
-  await bank.succeed("import", /\S+\.jsonl/.exec(String(failure))?.[0] ?? "")
+  const saved = await bank.succeed("rescue", ...from)
+  expect(JSON.parse(saved)).toMatchObject({ key: "bob", state: { balance: 7 } })
+  bank.project.write("saved.jsonl", saved)
+  await bank.succeed("import", "saved.jsonl")
   expect([(await client.call("Old", "bob", "add", [1])).result, await add("Old", 1)]).toEqual([8, 122])
   expect((await client.call("Old", "bob", "length", [])).result).toBe(1_200_000)
   await bank.succeed("backup", "rescued.backup")

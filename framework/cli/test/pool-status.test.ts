@@ -1,10 +1,5 @@
 import { initialRoster, ReplicaId } from "@lockstep/core"
-import {
-  describeReplicasWithoutTags,
-  type GroupOverview,
-  type GroupStatusSnapshot,
-  loadBetween,
-} from "@lockstep/operator/readers"
+import { type GroupOverview, type GroupStatusSnapshot, loadBetween } from "@lockstep/operator/readers"
 import { describe, expect, it } from "vitest"
 import { renderOverview } from "../../console/src/views/overview.ts"
 import { assessHealth } from "../../operator/src/readers/status/health.ts"
@@ -111,12 +106,6 @@ describe("a pool of 24 replicas with 64 partitions", () => {
         Object.assign(one, { term: { ...term, isPrimary: replica === "r0", ...change } })
     }
     expect(assessHealth(survey, []).health).toBe(health)
-  })
-
-  it("names the replicas that ignore its tags", () => {
-    expect([false, true].map((tags) => describeReplicasWithoutTags({ ...surveyOf(), tags }).length)).toEqual([
-      0, 24,
-    ])
   })
 
   it("shows a busy actor's key as text", () => {

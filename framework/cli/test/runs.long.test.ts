@@ -1,8 +1,6 @@
 import { findRuns, OmittedValue, readRun } from "@lockstep/operator/readers"
-import { TransactionalOutbox } from "@lockstep/replication"
 import type { RunSummary } from "@lockstep/runtime"
 import {
-  changeRuns,
   Command,
   connect,
   Replicated,
@@ -12,7 +10,7 @@ import {
   type WorkflowContext,
 } from "lockstep"
 import { develop } from "lockstep/develop"
-import { expect, it, vi } from "vitest"
+import { expect, it } from "vitest"
 import { withTarget } from "../src/channels/target.ts"
 import { checkWorkflowLinks } from "../src/doctor/messaging.ts"
 import { survey } from "../../operator/src/readers/status/survey.ts"
@@ -69,11 +67,6 @@ it("an operator reads more runs and steps than one page holds, survives a replay
         })
     },
   )
-  const rules = vi.spyOn(TransactionalOutbox.prototype, "rescuesRuns", "get").mockReturnValue(false)
-  await expect(changeRuns({ servers, action: "cancel", id: long.id })).rejects.toThrow(
-    /an earlier version of Lockstep still executes/,
-  )
-  rules.mockRestore()
   const surveys = await Promise.all(["naps", "beds"].map((group) => survey({ servers, group })))
   expect([...checkWorkflowLinks(surveys)]).toEqual([])
   const disabled = JSON.parse(

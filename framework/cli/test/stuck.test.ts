@@ -56,10 +56,6 @@ describe("lockstep skip", () => {
     expect(skipping(groupOf(), { firstSeq: 18, lastSeq: 18 })).not.toThrow()
   })
 
-  it("refuses beside a replica of an earlier version", () => {
-    expect(skipping(groupOf({}, { quarantine: undefined }))).toThrow("before 0.2.0 runs on r1,")
-  })
-
   it("refuses in other modes", () => {
     const group = { group: "bank", mode: primaryBackup({ replication: "synchronous" }) }
     expect(() => checkSkipMode(group)).toThrow("only a state machine")

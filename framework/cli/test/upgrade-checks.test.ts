@@ -24,7 +24,6 @@ import { checkLeavingClasses } from "../src/upgrade/moved-classes.ts"
 import { replayOpenRuns } from "../src/upgrade/open-runs.ts"
 import { type GroupUpgrade, knownClassesOf } from "../src/upgrade/plan.ts"
 import { checkClassChanges } from "../src/upgrade/shapes.ts"
-import { describeOverrides } from "../src/upgrade/overrides.ts"
 
 const mode = stateMachine({ faults: 0, faultModel: "crash" })
 const SETTINGS = { version: 1, mode, messaging: true } as const
@@ -145,23 +144,6 @@ it("a move warns of the actors that stay behind, also if it leaves the group wit
   await expect(check([], bank)).rejects.toThrow(/removes the class Order, but group main still has .*run/)
   vi.stubEnv("LOCKSTEP_ACCEPT", "removed-class-data")
   expect(await check([], bank).finally(() => vi.unstubAllEnvs())).toMatch(warning)
-})
-
-it("lists the overrides that inherit options, unless all replicas already let them", async () => {
-  class Safe {
-    @Command({ allow: ["office"], args: [] })
-    open(): void {}
-  }
-  @Replicated({ ...SETTINGS, name: "Till" })
-  class Guarded extends Safe {
-    @Command()
-    override open(): void {}
-  }
-  const { replicas } = (await upgradeTo(Guarded)).before
-  const earlier = structuredClone(replicas)
-  for (const report of earlier) Reflect.deleteProperty(report, "inheritsOptions")
-  expect(describeOverrides([Guarded], earlier)).toContain('Till.open inherits allow: ["office"], args\n')
-  expect(describeOverrides([Guarded], replicas) ?? describeOverrides([Till], earlier)).toBeUndefined()
 })
 
 it("a transaction is refused if its scope does not fit the running group, whatever the manifest says", async () => {

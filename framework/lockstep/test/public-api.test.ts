@@ -118,7 +118,7 @@ const VALUES = {
     "truncateLogs",
     "upgradeSchema",
   ],
-  "lockstep/develop": ["TcpRelay", "develop", "developSites", "endWithUs", "killOnParentExit", "startServer"],
+  "lockstep/develop": ["TcpRelay", "develop", "developSites", "killOnParentExit", "startServer"],
   "lockstep/dynamic": [
     "InvalidJson",
     "InvalidSession",
@@ -234,7 +234,6 @@ const TYPES = {
     "Provider",
     "Reads",
     "ReceivedEvent",
-    "ReignReport",
     "ReplicaLocation",
     "PlaceGroupOptions",
     "SendOptions",

@@ -87,7 +87,7 @@ function noteOn(
     case "not linked":
       return `Groups ${from.group} and ${to.group} are not linked on both sides. List them under links in the manifest, and run lockstep apply.`
     case "workflows not enabled":
-      return `Group ${to.group} does not accept the calls of workflows yet. Move all its replicas to this version of Lockstep, and run lockstep apply.`
+      return `Group ${to.group} does not accept the calls of workflows yet. Run lockstep apply.`
     case "stalled":
       return `Both ends of a stalled channel run, but do not hear each other. Check the servers' permissions with lockstep doctor.`
     case "histories differ":

@@ -39,7 +39,7 @@ export interface GroupUpgrade {
   readonly label: string
 }
 
-export interface UpgradePlan {
+interface UpgradePlan {
   readonly groups: ReadonlyArray<GroupUpgrade>
   /** The groups that only the new code has. They have nothing to check, and no restart waits for them. */
   readonly added: ReadonlyArray<string>

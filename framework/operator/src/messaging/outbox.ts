@@ -46,11 +46,8 @@ export type OutboxChangeSource =
 export class MessagingRefused extends Error {
   readonly _tag = "MessagingRefused"
   override readonly name = "MessagingRefused"
-  /**
-   * Whether a group has no class with `messaging: true`, the groups have different authorities, or a replica has
-   * not shown that its version of Lockstep supports the operation.
-   */
-  readonly reason: "no-messaging" | "other-authority" | "earlier-release"
+  /** Whether a group has no class with `messaging: true`, or the groups have different authorities. */
+  readonly reason: "no-messaging" | "other-authority"
   /** The problem alone, without the effect and the remedy. */
   readonly problem: string
 
@@ -58,8 +55,6 @@ export class MessagingRefused extends Error {
     const remedy = {
       "no-messaging": "Set that option on a class of the group, and deploy the new build first",
       "other-authority": "Create linked groups from one manifest, so that they share its authority",
-      "earlier-release":
-        "Run this version of Lockstep on those replicas, or remove them from the group, then try again",
     }[reason]
     super(`Messaging is not possible: ${problem}. Nothing was changed. ${remedy}.`)
     this.reason = reason

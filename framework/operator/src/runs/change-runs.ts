@@ -30,8 +30,8 @@ export interface ChangeRunsOptions extends Omit<ConnectionOptions, "name"> {
  * for each selected run, newest first. An unknown id selects none. The `allow` lists of workflows do not apply to an
  * operator.
  *
- * Rejects with MessagingRefused while an earlier version of Lockstep runs in the group. Rejects with
- * MessagingUnconfirmed, LogUnavailable or UnknownGroup; some runs may then have changed, and you can call it again.
+ * Rejects with MessagingUnconfirmed, LogUnavailable or UnknownGroup. Some runs may then have changed, and you can call
+ * it again.
  *
  * @example
  * ```ts

@@ -260,10 +260,7 @@ describe("the host of a mode with a primary", () => {
     await prompt("r0")
     // On a busy machine the replica may attach to the log after the prompt, so filter the events.
     const terms = () => events.filter(({ event }) => event === "reign")
-    await expect.poll(terms, soon).toEqual([
-      // The event also has the deprecated field names.
-      { event: "reign", partition: 0, ...report, epoch: 1, master: "r1", isMaster: false },
-    ])
+    await expect.poll(terms, soon).toEqual([{ event: "reign", partition: 0, ...report }])
   })
 })
 
