@@ -170,7 +170,7 @@ function nameOf(target: ExportTarget): string {
  * `import "lockstep"` does not load them.
  */
 function workspaceChunks(): Array<{ name: string; test: RegExp }> {
-  const onDemand = "runtime.src.(dynamic|description)|operator.src.(readers|text)"
+  const onDemand = "runtime.src.(dynamic|description)|operator.src.(earlier|readers|text)"
   return ["core", "actor", "nats", "replication", "runtime", "operator", "testing"].map((name) => ({
     name,
     test: new RegExp(String.raw`[\\/]framework[\\/](?!(${onDemand})[\\/])${name}[\\/]src[\\/]`),
@@ -197,7 +197,7 @@ function writeDeclarations(): void {
     cwd: root,
     exclude: [
       "framework/{cli,console}/**",
-      "framework/operator/dist/{readers,text}/**",
+      "framework/operator/dist/{earlier,readers,text}/**",
       "**/function-source.d.ts", // it names the types of a bundled parser
     ],
   })) {

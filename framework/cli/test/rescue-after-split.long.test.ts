@@ -10,13 +10,14 @@ import {
   updateStream,
 } from "@lockstep/nats"
 import { compactGroup, createGroup, splitGroup, truncateLogs } from "@lockstep/operator"
-import { collectGroupStatus, votingPartitionsOf } from "@lockstep/operator/readers"
+import { votingPartitionsOf } from "@lockstep/operator/earlier"
+import { collectGroupStatus } from "@lockstep/operator/readers"
 import { stateMachine } from "@lockstep/replication"
 import { erasedFilesIn, type HostEvent } from "@lockstep/runtime"
 import { expect, it } from "vitest"
 import { HostGroup } from "../../../test/groups/hosts.ts"
-import { findErasures, lineOf } from "../src/rescue/rescue.ts"
-import { RescueSources } from "../src/rescue/sources.ts"
+import { findErasures, lineOf } from "../src/earlier/rescue.ts"
+import { RescueSources } from "../src/earlier/rescue-sources.ts"
 
 const SOON = { timeout: 60_000 }
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })

@@ -3,13 +3,14 @@ import { Command, Replicated } from "@lockstep/actor"
 import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { createGroup, createSeedStream, openConnection, startServer } from "@lockstep/nats"
 import { SeedWriter, splitGroup } from "@lockstep/operator"
-import { collectGroupStatus, downloadLatestSnapshot, replayErasures } from "@lockstep/operator/readers"
+import { downloadLatestSnapshot, replayErasures } from "@lockstep/operator/earlier"
+import { collectGroupStatus } from "@lockstep/operator/readers"
 import { encodeCheckpointRequest, stateMachine } from "@lockstep/replication"
 import { expect, it, vi } from "vitest"
 import { HostGroup } from "../../../test/groups/hosts.ts"
 import { appendAsOperator } from "../../operator/src/logs/log-padding.ts"
 import type * as Builds from "../../runtime/src/build/build.ts"
-import { lineOf } from "../src/rescue/rescue.ts"
+import { lineOf } from "../src/earlier/rescue.ts"
 
 // These replicas announce the execution rules of Lockstep 0.2.0.
 vi.mock("../../runtime/src/build/build.ts", async (load) => {

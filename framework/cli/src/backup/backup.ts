@@ -1,6 +1,6 @@
 import { GroupName } from "@lockstep/core"
 import { type Connection, openConnection, writeBackupTime } from "@lockstep/nats"
-import { erasedActorsIn } from "@lockstep/operator/readers"
+import { erasedActorsIn } from "@lockstep/operator/earlier"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
 import { announceDeployment } from "../deployment/address.ts"

@@ -2,10 +2,10 @@ import { describeGroup } from "@lockstep/nats"
 import {
   downloadLatestSnapshot,
   erasedActorsIn,
-  salvageNoticesOf,
   type SurveyedPartition,
   votingPartitionsOf,
-} from "@lockstep/operator/readers"
+} from "@lockstep/operator/earlier"
+import { salvageNoticesOf } from "@lockstep/operator/readers"
 import { SnapshotFailed } from "@lockstep/runtime"
 import type { DoctorObservation } from "./finding.ts"
 

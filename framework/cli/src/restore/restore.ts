@@ -1,5 +1,6 @@
 import { type Connection, deleteStream, listGroups, openConnection } from "@lockstep/nats"
-import { erasedActorsIn, erasedNameOf, checkUnblocked } from "@lockstep/operator/readers"
+import { erasedActorsIn, erasedNameOf } from "@lockstep/operator/earlier"
+import { checkUnblocked } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
 import { Deployment, retryWhileUnavailable } from "../deployment/deployment.ts"

@@ -8,7 +8,7 @@ import {
 } from "@lockstep/nats"
 import type { ReplicationMode } from "@lockstep/replication"
 import { automaticTruncationPositionOf, checkTruncationMargin, needsTruncation } from "@lockstep/runtime"
-import { truncateUnlessNeeded } from "./guarded-truncation.ts"
+import { truncateUnlessNeeded } from "../earlier/guarded-truncation.ts"
 import { readCertificates } from "./log-certificates.ts"
 
 /** Options for {@link truncateLogs}. */

@@ -19,7 +19,7 @@ import {
   type ReplicationMode,
 } from "@lockstep/replication"
 import { ask, HAND_OVER, MOVE } from "@lockstep/runtime"
-import { truncateUnlessNeeded } from "../logs/guarded-truncation.ts"
+import { truncateUnlessNeeded } from "../earlier/guarded-truncation.ts"
 import { appendAsOperator } from "../logs/log-padding.ts"
 import { copyUntilCurrent, MembershipConflict } from "./roster-commit.ts"
 

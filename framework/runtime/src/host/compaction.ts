@@ -3,7 +3,8 @@ import type { ReplicaInput, ReplicaOutput } from "@lockstep/replication"
 import type { ReplicaJournal } from "../storage/journal.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
-import { ERASED_FILE, isPutAside, partitionFilesIn } from "../storage/file-names.ts"
+import { ERASED_FILE } from "../earlier/erased-file.ts"
+import { isPutAside, partitionFilesIn } from "../storage/file-names.ts"
 
 /** The storage of one partition of a replica. */
 interface PartitionStorage {

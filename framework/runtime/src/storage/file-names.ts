@@ -12,10 +12,7 @@ export function partitionFilesIn(directory: string | undefined, of: ReplicaLocat
   return names.filter((name) => name.startsWith(`${fileStemOf(of)}.`))
 }
 
-/** Captures a log's id, and the first and last position if the file is a copy of that log. */
-export const ERASED_FILE = /^[^.]+\.([^.]+)(?:\.(\d+)-(\d+))?\.erased-1$/
-
 /** Whether a file belongs to an earlier log, or is evidence of a divergence, damage or an erasure. Only an operator deletes those. */
 export function isPutAside(name: string): boolean {
-  return /\.(sqlite|journal)\.(of|diverged-at|damaged-at)-/.test(name) || ERASED_FILE.test(name)
+  return /\.(sqlite|journal)\.(of|diverged-at|damaged-at)-/.test(name) || name.endsWith(".erased-1")
 }

@@ -48,7 +48,7 @@ import {
   Trial,
 } from "@lockstep/runtime"
 import { downloadSnapshot, type PartitionAccess } from "../backup/download.ts"
-import type { GroupStatusSnapshot } from "./status/survey.ts"
+import type { GroupStatusSnapshot } from "../readers/status/survey.ts"
 
 // Under execution rules 2 to 4, a checkpoint erases an actor that it cannot encode. Nothing here requests one.
 

@@ -1,11 +1,8 @@
 import { existsSync, statSync } from "node:fs"
 import { type Entry, Partition } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
-import {
-  type GroupStatusSnapshot,
-  type ReplayOrigin,
-  type SurveyedPartition,
-} from "@lockstep/operator/readers"
+import type { ReplayOrigin, SurveyedPartition } from "@lockstep/operator/earlier"
+import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { type Erasure, firstPositionOf } from "@lockstep/replication"
 import { type ErasedFile, erasedFilesIn, readErased, type SnapshotRecord } from "@lockstep/runtime"

@@ -3,7 +3,7 @@ import { join } from "node:path"
 import { createInterface } from "node:readline"
 import { decode, digest, encode } from "@lockstep/core"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
-import { ERASED_FILE, fileStemOf } from "./file-names.ts"
+import { fileStemOf } from "../storage/file-names.ts"
 
 /** A file that a replica has written for `lockstep rescue`. */
 export interface ErasedFile {
@@ -14,6 +14,9 @@ export interface ErasedFile {
   /** The positions in a copy of the log. Undefined in a file of actors. */
   readonly range: { readonly first: number; readonly last: number } | undefined
 }
+
+/** Captures a log's id, and the first and last position if the file is a copy of that log. */
+export const ERASED_FILE = /^[^.]+\.([^.]+)(?:\.(\d+)-(\d+))?\.erased-1$/
 
 /** Returns a group's files in a folder. */
 export function erasedFilesIn(folder: string, group: string): ReadonlyArray<ErasedFile> {

@@ -1,6 +1,7 @@
 import { truncateLog } from "@lockstep/nats"
 import { findUnsavedPartitions, partitionReportIn, SnapshotFailed } from "@lockstep/runtime"
 import type { PartitionAccess } from "../backup/download.ts"
+import { downloadLatestSnapshot, erasedActorsIn } from "./erased-actors.ts"
 
 /**
  * Removes the entries before `below`, unless they may be the only copy of an actor that earlier rules have erased. Then it
@@ -37,7 +38,7 @@ async function hasUnsavedErasure(
 ): Promise<boolean> {
   const unsaved = await findUnsavedPartitions(connection, log, mode)
   if (unsaved.length === 0) return false
-  const { collectGroupStatus, downloadLatestSnapshot, erasedActorsIn } = await import("../readers/index.ts")
+  const { collectGroupStatus } = await import("../readers/index.ts")
   const survey = await collectGroupStatus(connection, log)
   for (const partition of unsaved) {
     // A child's positions exceed its parent's.

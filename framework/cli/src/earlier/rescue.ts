@@ -11,8 +11,8 @@ import {
   votingPartitionsOf,
   erasedNamesIn,
   erasedNameOf,
-  throwIfBlocked,
-} from "@lockstep/operator/readers"
+} from "@lockstep/operator/earlier"
+import { throwIfBlocked } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import type { Erasure } from "@lockstep/replication"
 import { stringifyJson } from "@lockstep/runtime/dynamic"
@@ -23,7 +23,7 @@ import { Deployment } from "../deployment/deployment.ts"
 import { loadClasses } from "../project/classes.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
-import { RescueSources } from "./sources.ts"
+import { RescueSources } from "./rescue-sources.ts"
 
 interface RescueOptions {
   readonly manifest: string

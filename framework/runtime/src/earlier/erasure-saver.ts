@@ -2,16 +2,22 @@ import { existsSync, renameSync, rmSync, statfsSync, writeFileSync } from "node:
 import { appendFile } from "node:fs/promises"
 import { join } from "node:path"
 import type { ErasedActor } from "@lockstep/actor"
-import type { Partition } from "@lockstep/core"
-import { ancestryOf, readStreamInfo, streamName } from "@lockstep/nats"
+import type { Partition, ReplicaId } from "@lockstep/core"
+import { ancestryOf, type Connection, type GroupDescriptor, readStreamInfo, streamName } from "@lockstep/nats"
 import { type ReplicaStatus, STATE_MACHINE_ENTRIES } from "@lockstep/replication"
 import { readLogRange } from "../backup/log-range.ts"
-import { ANNOUNCE_EVERY_MS } from "../backup/saved-erasures.ts"
-import { appendErased, erasedFileNameOf, erasedFilesIn } from "../storage/erased-file.ts"
+import { ANNOUNCE_EVERY_MS } from "./saved-erasures.ts"
+import { appendErased, erasedFileNameOf, erasedFilesIn } from "./erased-file.ts"
 import { fileStemOf } from "../storage/file-names.ts"
 import { fsyncDirectory, fsyncPath } from "../storage/synced.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
-import type { ReplicaSetup } from "./replica-parts.ts"
+
+interface SaverSetup {
+  readonly connection: Connection
+  readonly group: GroupDescriptor
+  readonly partition: Partition
+  readonly replica: ReplicaId
+}
 
 const RETRY_MS = 10_000
 
@@ -23,7 +29,7 @@ let copying: Promise<unknown> = Promise.resolve()
  * earlier rules, and the log if the replica loads a checkpoint in which an actor is erased already.
  */
 export class ErasureSaver {
-  readonly #setup: ReplicaSetup
+  readonly #setup: SaverSetup
   readonly #place: ReplicaLocation
   readonly #dataDir: string
   readonly #logId: string
@@ -36,7 +42,7 @@ export class ErasureSaver {
   #announced = { durable: 0, untilMs: 0 }
   #isClosed = false
 
-  constructor(setup: ReplicaSetup, dataDir: string, onError: (error: string) => void) {
+  constructor(setup: SaverSetup, dataDir: string, onError: (error: string) => void) {
     const { group, partition, replica } = (this.#setup = setup)
     this.#place = { group: group.group, partition, replica }
     this.#dataDir = dataDir
