@@ -85,7 +85,7 @@ it("foresees, names and rescues an actor that execution rules 4 erase, and repor
   ])
   bank.project.write("foreseen.jsonl", foreseen)
   bank.project.write("rescued.jsonl", rescued)
-  expect((await bank.project.run("import", "rescued.jsonl")).stderr).toContain("First upgrade")
+  expect((await bank.project.run("import", "rescued.jsonl")).stderr).toContain("Start all its voters")
 
   const files = () => globSync(bank.project.path("**/*.erased-1")).filter((one) => !one.includes("saved"))
   const collect = () => files().forEach((one) => cpSync(one, bank.project.path(`saved/${basename(one)}`)))

@@ -1,6 +1,6 @@
 import { GroupName } from "@lockstep/core"
 import { type Connection, openConnection, writeBackupTime } from "@lockstep/nats"
-import { erasedActorsIn } from "@lockstep/operator/earlier"
+import { warningOfErased } from "@lockstep/operator/earlier"
 import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
 import { announceDeployment } from "../deployment/address.ts"
@@ -61,18 +61,10 @@ async function* recordsOf(
   await pause.begin()
   for (const access of groups)
     try {
-      let erased = 0
-      for await (const record of readLiveGroup(access, without)) {
-        if (record._tag === "Bucket" && access.mode.traits.decides === "votes")
-          erased += erasedActorsIn(record).length
+      for await (const record of warningOfErased(readLiveGroup(access, without), access, printStderr))
         yield record._tag === "Group" && pause.messagingGroups.has(record.group)
           ? { ...record, messaging: true }
           : record
-      }
-      if (erased > 0)
-        printStderr(
-          `Warning: the backup lacks ${formatCountOf(erased, "erased actor")} of group ${access.group}. Keep the earlier backups, and run lockstep rescue (docs/reference/erased-actors.md).`,
-        )
     } catch (cause) {
       throw cause instanceof SnapshotFailed ? copyFailure(access.group, cause.message) : cause
     }

@@ -295,7 +295,7 @@ async function checkRescue({ key, rescued }: InputRow, target: LiveClass): Promi
     )
   if (rescued?.marks.includes("foreseen"))
     throw new BadValue(
-      'this state was saved before the erasure, so it lacks any later command. First import the file of the upgrade or of a new rescue. If no command has followed, remove "foreseen"',
+      'this state was saved before the erasure, so it lacks any later command. First run lockstep rescue again, and import its file. If no command has followed, remove "foreseen"',
     )
 }
 

@@ -7,7 +7,8 @@ import {
   UnsafeSetting,
   LogUnavailable,
 } from "@lockstep/nats"
-import { type GroupStatusSnapshot, readLog } from "@lockstep/operator/readers"
+import { findErasedActors } from "@lockstep/operator/earlier"
+import { type GroupStatusSnapshot, readLog, salvageNoticesOf } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { needsTruncation } from "@lockstep/runtime"
 import { readMemberDifference } from "../deployment/cluster-members.ts"
@@ -19,7 +20,6 @@ import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manife
 import { findProjectGroups, type Project } from "../project/project.ts"
 import { type BackupTimes, readBackupTimes } from "./backups.ts"
 import type { DoctorFinding, DoctorObservation } from "./finding.ts"
-import { checkStoredValues } from "./stored-values.ts"
 import { checkRemovedClasses } from "./removed-classes.ts"
 import { surveyUntilCaughtUp } from "./replicas.ts"
 import {
@@ -91,7 +91,11 @@ export async function observeDeployment(
     const removed = await Promise.all(surveys.map((survey) => checkRemovedClasses(connection, survey)))
     const stored = surveys.map(async (survey) => {
       const { classes } = listed?.find((one) => one.manifest.group === survey.group) ?? {}
-      return classes ? await checkStoredValues({ connection, survey, mode: classes.mode }) : []
+      const erased = classes ? await findErasedActors({ connection, survey, mode: classes.mode }) : []
+      return [
+        ...salvageNoticesOf(survey).map(({ found, remedy }) => ({ found, remedy, isWarning: true })),
+        ...erased,
+      ]
     })
     const storedValues = (await Promise.all(stored)).flat()
     const load = await Promise.all(surveys.map((survey) => measureLoad(connection, manifest, survey)))

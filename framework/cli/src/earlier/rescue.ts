@@ -162,7 +162,7 @@ export function lineOf({ type, key, row, seq, isBeforeRestore }: Erasure): strin
   return `${stringifyJson({ class: type, key, version, state, unchecked: true, ...annotationsOf(contents.fields, state), rescued })}\n`
 }
 
-export function describeErasure(name: string, erasure: Erasure | undefined): string {
+function describeErasure(name: string, erasure: Erasure | undefined): string {
   if (erasure === undefined) return printable(`${name} is erased, and the replay began after its erasure.`)
   const { seq, loss, hasOverflowed, isSameBuild } = erasure
   const parts = [

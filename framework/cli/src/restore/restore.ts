@@ -1,5 +1,5 @@
 import { type Connection, deleteStream, listGroups, openConnection } from "@lockstep/nats"
-import { erasedActorsIn, erasedNameOf } from "@lockstep/operator/earlier"
+import { checkNoneErased } from "@lockstep/operator/earlier"
 import { checkUnblocked } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
@@ -24,13 +24,11 @@ import { groupNamesOf } from "../manifest/manifest.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import type { Project } from "../project/project.ts"
 import { print, printStderr } from "../subcommand.ts"
-import { printable } from "../terminal.ts"
 import { describeChannelRisks } from "./channel-warnings.ts"
 import { withCurrentLinks } from "./links.ts"
 import { describeOlderReplicas } from "./older-replicas.ts"
 import { describeRunRisks } from "./open-runs.ts"
 import { planRebuild } from "./rebuild.ts"
-import { refusal } from "./replacement.ts"
 import { inspectSurvivors, retireSurvivors } from "../deployment/survivors.ts"
 import { RestoreTarget } from "./target.ts"
 
@@ -166,27 +164,11 @@ async function planFromArchive(
     if ((yield* readArchive(input)).digest !== source)
       throw new Error(`${file} was replaced during the restore`)
   }
-  if (!options.acceptErasure) await checkNoneErased(open, records)
-  return { targets: open, records }
-}
-
-/** An archive lacks the actors that were erased before it, and the logs may have their only copy. */
-async function checkNoneErased(
-  all: ReadonlyArray<RestoreTarget>,
-  records: RestorePlan["records"],
-): Promise<void> {
-  const targets = all.filter(
+  const replaced = open.filter(
     ({ isReplacing, group }) => isReplacing && group.classes.mode.traits.decides === "votes",
   )
-  if (targets.length === 0) return
-  for await (const record of onlyOf(targets, records()))
-    for (const actor of record._tag === "Bucket" ? erasedActorsIn(record) : [])
-      throw refusal(
-        printable(
-          `the archive lacks actors that an earlier version of Lockstep has erased, such as ${erasedNameOf(actor)}. --replace deletes the logs that may have their only copy.`,
-        ),
-        "save them with lockstep rescue, and then add --accept-erasure. Or use a backup from before the erasure (docs/reference/erased-actors.md)",
-      )
+  if (replaced.length > 0 && !options.acceptErasure) await checkNoneErased(onlyOf(replaced, records()))
+  return { targets: open, records }
 }
 
 async function carryOutOrCleanUp(

@@ -85,11 +85,11 @@ export async function* downloadLatestSnapshot(access: SurveyedPartition): AsyncG
   )
 }
 
-export function hasQuorumOfReports({ log, mode, survey }: SurveyedPartition): boolean {
+function hasQuorumOfReports({ log, mode, survey }: SurveyedPartition): boolean {
   return survey.replicas.filter((one) => partitionReportIn(one, log.partition)).length >= mode.quorum
 }
 
-export function firstSeqOf({ log, survey }: SurveyedPartition): number {
+function firstSeqOf({ log, survey }: SurveyedPartition): number {
   return survey.logs.find(({ partition }) => partition === log.partition)?.firstSeq ?? 0
 }
 
@@ -131,7 +131,6 @@ export async function replayErasures(
   access: SurveyedPartition,
   actors: ReadonlyArray<ActorClass>,
   origin: ReplayOrigin,
-  cpuMsMax?: number,
 ): Promise<ReadonlyArray<Erasure>> {
   const { connection, log, mode } = access
   const { children, earlier, replaced } = origin
@@ -160,7 +159,7 @@ export async function replayErasures(
   for await (const checkpoint of startsOf(access, origin, options))
     try {
       const replay = new ErasureReplay(options, { votes: mode.quorum, checkpoint, builds, onChild })
-      using trial = new Trial(cpuMsMax)
+      using trial = new Trial()
       await readLog(access, replay.seq, (entries) => replay.survey(entries), origin)
       await readLog(access, replay.seq, (entries) => trial.run(() => replay.execute(entries)), origin)
       const all = trial.run(() => replay.finish(earlier))
@@ -250,6 +249,7 @@ export function votingPartitionsOf(group: Omit<SurveyedPartition, "log">): Reado
   }))
 }
 
+/** Returns the names of the erased actors in snapshots. */
 export async function erasedNamesIn(
   ...snapshots: ReadonlyArray<ReplayOrigin["snapshot"]>
 ): Promise<ReadonlySet<string>> {

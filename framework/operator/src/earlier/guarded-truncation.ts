@@ -21,7 +21,7 @@ export async function findTruncationObstacle(
   below: number,
 ): Promise<string | undefined> {
   const remedy =
-    "That ends once the replicas have finished the upgrade of Lockstep (docs/reference/erased-actors.md)"
+    "That ends once all voters run, and have saved what a rescue needs (docs/reference/erased-actors.md)"
   try {
     return (await hasUnsavedErasure(access, below))
       ? `it may have the only copy of an erased actor. ${remedy}`

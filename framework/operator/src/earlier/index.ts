@@ -1,7 +1,6 @@
 // The checks for actors that earlier versions of Lockstep have erased, and the replay that rebuilds them.
 export {
   downloadLatestSnapshot,
-  erasedActorsIn,
   erasedNameOf,
   erasedNamesIn,
   replayErasures,
@@ -9,3 +8,4 @@ export {
   type SurveyedPartition,
   votingPartitionsOf,
 } from "./erased-actors.ts"
+export { checkNoneErased, findErasedActors, warningOfErased } from "./erasure-checks.ts"

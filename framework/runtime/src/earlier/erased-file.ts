@@ -16,7 +16,7 @@ export interface ErasedFile {
 }
 
 /** Captures a log's id, and the first and last position if the file is a copy of that log. */
-export const ERASED_FILE = /^[^.]+\.([^.]+)(?:\.(\d+)-(\d+))?\.erased-1$/
+const ERASED_FILE = /^[^.]+\.([^.]+)(?:\.(\d+)-(\d+))?\.erased-1$/
 
 /** Returns a group's files in a folder. */
 export function erasedFilesIn(folder: string, group: string): ReadonlyArray<ErasedFile> {
@@ -27,6 +27,19 @@ export function erasedFilesIn(folder: string, group: string): ReadonlyArray<Eras
     const range = first === undefined ? undefined : { first: Number(first), last: Number(last) }
     return { name, path, bytes: statSync(path).size, logId, range }
   })
+}
+
+/** Returns the names and sizes of a group's files, for a status report. A replica with a failed disk reports none. */
+export function erasedFileSizesIn(folder: string, group: string): Array<Pick<ErasedFile, "name" | "bytes">> {
+  try {
+    return erasedFilesIn(folder, group).map(({ name, bytes }) => ({ name, bytes }))
+  } catch {
+    return []
+  }
+}
+
+export function isErasedFile(name: string): boolean {
+  return ERASED_FILE.test(name)
 }
 
 export function erasedFileNameOf(of: ReplicaLocation, logId: string, range?: ErasedFile["range"]): string {

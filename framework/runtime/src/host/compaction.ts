@@ -3,7 +3,7 @@ import type { ReplicaInput, ReplicaOutput } from "@lockstep/replication"
 import type { ReplicaJournal } from "../storage/journal.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
-import { ERASED_FILE } from "../earlier/erased-file.ts"
+import { isErasedFile } from "../earlier/erased-file.ts"
 import { isPutAside, partitionFilesIn } from "../storage/file-names.ts"
 
 /** The storage of one partition of a replica. */
@@ -71,7 +71,7 @@ export class ReplicaCompaction {
       await this.#storage.journal?.eraseBefore(position + 1)
       await this.#storage.inspection.eraseEvidence()
       return this.#filesPutAside(dataDir).map((file) =>
-        ERASED_FILE.test(basename(file))
+        isErasedFile(basename(file))
           ? `keeps the file ${file}, which may have the only copy of an erased actor. Delete it only after lockstep rescue and the import`
           : `keeps the file ${file}, which only an operator deletes`,
       )
