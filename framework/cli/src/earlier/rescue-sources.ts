@@ -9,6 +9,7 @@ import { type ErasedFile, erasedFilesIn, readErased, type SnapshotRecord } from 
 import { readArchive } from "../backup/archive.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
+import { recordingIn } from "./recording.ts"
 
 type CopyRecord = GroupDescriptor | Array<Entry>
 
@@ -86,17 +87,23 @@ export class RescueSources {
     const firstSeq =
       this.#files.find((one) => one.range && one.logId === logId)?.range?.first ??
       surveyed.survey.logs[partition]?.firstSeq
+    const recordings = this.#folders.flatMap((folder) => recordingIn(folder, surveyed.log) ?? [])
     const origin =
       (await this.#backupOf(partition)) ??
+      recordings[0] ??
       (firstSeq === 1 || firstSeq === firstPositionOf(partition) ? {} : undefined)
-    return origin && { ...origin, children: this.#children, entries: this.#entriesOf(logId) }
+    return origin && { ...origin, children: this.#children, entries: this.#entriesOf(logId, recordings) }
   }
 
-  #entriesOf(logId: string): AsyncIterable<ReadonlyArray<Entry>> {
+  #entriesOf(
+    logId: string,
+    recordings: ReadonlyArray<ReplayOrigin> = [],
+  ): AsyncIterable<ReadonlyArray<Entry>> {
     const copies = this.#files.filter((one) => one.range && one.logId === logId)
     const onDamaged = this.#onDamaged
     return {
       async *[Symbol.asyncIterator]() {
+        for (const { entries = [] } of recordings) yield* entries
         for (const file of copies)
           for await (const record of readErased<CopyRecord>(file, onDamaged))
             if (Array.isArray(record)) yield record

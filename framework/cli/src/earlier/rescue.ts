@@ -23,6 +23,7 @@ import { Deployment } from "../deployment/deployment.ts"
 import { loadClasses } from "../project/classes.ts"
 import { printStderr } from "../subcommand.ts"
 import { printable } from "../terminal.ts"
+import { findRecordings } from "./recording.ts"
 import { RescueSources } from "./rescue-sources.ts"
 
 interface RescueOptions {
@@ -71,7 +72,17 @@ export async function rescueActors(options: RescueOptions): Promise<void> {
   }
   printStderr(`Rebuilt ${formatCountOf(counts.rebuilt, "actor")}. The groups are unchanged.`)
   if (counts.missing === 0) return
-  throw new Failure("failed", `${formatCountOf(counts.missing, "actor")} could not be rebuilt.`, NEXT)
+  const kept = [...new Set(deployments.flatMap(({ manifest }) => findRecordings(manifest.group)))]
+  const isUnread = kept.some((folder) => !options.from.some((path) => resolve(path) === folder))
+  throw new Failure(
+    "failed",
+    `${formatCountOf(counts.missing, "actor")} could not be rebuilt.`,
+    isUnread
+      ? printable(
+          `Lockstep 0.3.0 has left recordings, so first try --from ${kept.join(" --from ")}. Otherwise ${NEXT}`,
+        )
+      : NEXT,
+  )
 }
 
 const NEXT =
