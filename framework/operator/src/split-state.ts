@@ -1,5 +1,13 @@
 import type { Connection, GroupDescriptor } from "@lockstep/nats"
-import { agreeOnItems, ask, type PartitionReport, type ReplicaReport, STATUS } from "@lockstep/runtime"
+import {
+  agreeOnItems,
+  ask,
+  type PartitionReport,
+  type ReplicaReport,
+  SURVEY,
+  TOO_OLD,
+} from "@lockstep/runtime"
+import { sortOutTooOld } from "./too-old.ts"
 
 /**
  * A split of the group, or of a linked group, is running or was interrupted.
@@ -90,13 +98,16 @@ export function unsettledSplitOf({
 export async function askVoters(
   connection: Connection,
   { group, rosters }: GroupDescriptor,
-): Promise<Pick<GroupDescriptor, "group" | "rosters"> & { readonly replicas: ReadonlyArray<ReplicaReport> }> {
-  const reports = await ask(STATUS, { connection, group }, undefined, {
+): Promise<Pick<GroupDescriptor, "group" | "rosters"> & ReturnType<typeof sortOutTooOld<ReplicaReport>>> {
+  const reports = await ask(SURVEY, { connection, group }, undefined, {
     timeoutMs: REPORT_TIMEOUT_MS,
-    validate: (report) => (Array.isArray(report.partitions) && report.mode.kind !== "" ? report : undefined),
+    validate: (report) =>
+      report === TOO_OLD || (Array.isArray(report.partitions) && report.mode.kind !== "")
+        ? report
+        : undefined,
     isEnough: (answers) => rosters.every(({ voters }) => voters.every((voter) => answers.has(voter))),
   })
-  return { group, rosters, replicas: [...reports.values()] }
+  return { group, rosters, ...sortOutTooOld(reports) }
 }
 
 /** Returns the number of equal reports that one correct replica is among. Most replicas state it truly. */

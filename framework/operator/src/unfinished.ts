@@ -9,6 +9,7 @@ import {
 } from "@lockstep/nats"
 import { type ReplicaReport, until } from "@lockstep/runtime"
 import { askVoters, SplitPending, unsettledSplitOf } from "./split-state.ts"
+import { describeTooOld } from "./too-old.ts"
 
 /**
  * This table lists the operations that each activity must wait for. An activity may run beside any operation that its
@@ -45,6 +46,7 @@ interface ReportedGroup {
   readonly group: string
   readonly rosters: ReadonlyArray<Roster>
   readonly replicas: ReadonlyArray<ReplicaReport>
+  readonly tooOld?: ReadonlyArray<string>
 }
 
 /** `names` are the manifest's replicas. They tell an upgrade's temporary voter from a replica named `surge`. */
@@ -99,7 +101,10 @@ type LockedOperation = keyof typeof LOCKED
 /** The servers need a moment to notice that a lock's holder has gone. */
 const LOCK_WAIT = { timeoutMs: 3000, intervalMs: 200 }
 
-/** Returns an operation that the activity must wait for, as far as the replicas' reports show it. */
+/**
+ * Returns an operation that the activity must wait for, as far as the replicas' reports show it. A replica that is too old
+ * blocks every activity, because it would act on some requests while it counts as silent.
+ */
 export function blockerIn(
   group: ReportedGroup,
   activity: Activity,
@@ -108,7 +113,9 @@ export function blockerIn(
   const detectors: ReadonlyArray<Detector> = AWAITED[activity].flatMap((one) =>
     isLocked(one) ? [] : REPORTED[one],
   )
-  return detectors.map((detect) => detect(group, names)).find((found) => found !== undefined)
+  return [describeTooOld, ...detectors]
+    .map((detect) => detect(group, names))
+    .find((found) => found !== undefined)
 }
 
 /**

@@ -26,14 +26,14 @@ export async function findEvidenceOfGroup({
   const partitions = Array.from({ length: manifest.partitions }, (_, index) => Partition(index))
   const [offers, reports, seeds, ...logs] = await Promise.all([
     inspectSurvivors(connection, manifest, hasRecord ? ANSWER_TIMEOUT_MS : timeoutMs),
-    requestReplicaReports(connection, group, names, ANSWER_TIMEOUT_MS), // earlier versions of Lockstep answer only this
+    requestReplicaReports(connection, group, names, ANSWER_TIMEOUT_MS),
     readStreamInfo(connection, seedStreamName(group)),
     ...partitions.map((partition) => readStreamInfo(connection, streamName(group, partition))),
   ])
-  const [running] = reports.replicas
+  const running = reports.replicas[0]?.replica ?? reports.tooOld?.[0]
   const [holder] = [...offers].find(([, offer]) => offer.partitions > 0) ?? []
   if (seeds !== undefined) return "A restore of the group has begun on these servers"
-  if (running !== undefined) return `Replica ${running.replica} is still running`
+  if (running !== undefined) return `Replica ${running} is still running`
   if (holder !== undefined) return `Replica ${holder} holds data of the group`
   if (logs.some((log) => (log?.state.last_seq ?? 0) > 0)) return "Another log of the group holds entries"
   if (isGroupRecorded(manifest))

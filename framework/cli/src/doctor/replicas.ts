@@ -4,6 +4,7 @@ import {
   describeDispute,
   describeQuarantines,
   describeStuckCall,
+  describeTooOld,
   stuckCallsOf,
   type GroupStatusSnapshot,
   requestReplicaReports,
@@ -52,14 +53,15 @@ function mayCatchUp(report: ReplicaReport, logs: GroupStatusSnapshot["logs"]): b
 
 export function* checkReplicaHealth(
   manifest: Manifest,
-  { replicas, silent, rosters, logs, placement }: GroupStatusSnapshot,
+  { replicas, silent, tooOld = [], rosters, logs, placement }: GroupStatusSnapshot,
 ): Generator<DoctorFinding | DoctorWarning> {
+  yield* [describeTooOld({ tooOld }) ?? []].flat()
   yield* stuckCallsOf({ replicas }).map(describeStuckCall)
   yield* rosters.flatMap((_, partition) => describeDispute({ replicas, rosters }, partition) ?? [])
   for (const notice of describeQuarantines({ replicas })) yield { ...notice, isWarning: true }
   // `checkBuilds` reports the extra voter of an upgrade
   const isRegular = (name: string): boolean => name !== SURGE_NAME || !isSurgeNameFree(manifest)
-  for (const name of silent.filter(isRegular))
+  for (const name of silent.filter((one) => isRegular(one) && !tooOld.includes(one)))
     yield {
       found: `replica ${name} does not respond`,
       remedy:

@@ -126,7 +126,8 @@ export class Rollout {
 
 function describeOtherUpgrade({ group, survey }: SurveyedGroup): ReadonlyArray<string> {
   const blocker = blockerIn(survey, "rollout", group.deployment.names)
-  return blocker === undefined ? [] : [`another ${blocker.found}`]
+  if (blocker === undefined) return []
+  return [survey.tooOld === undefined ? `another ${blocker.found}` : blocker.found]
 }
 
 /** Returns the replicas that do not run the target, in restart order: unready replicas first, primaries last. */

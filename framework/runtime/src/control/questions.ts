@@ -1,5 +1,5 @@
 // The operator's questions to replicas. `ask` sends any of them, and `serve` answers it. Replicas and operators of
-// all versions exchange these bytes, and the permissions of all versions allow these subjects.
+// the previous release exchange these bytes too, and its permissions allow these subjects.
 import { randomBytes } from "node:crypto"
 import {
   ClientId,
@@ -87,7 +87,7 @@ export interface InspectedPartition {
 
 const [KIB, MIB] = [1024, 1024 * 1024]
 
-/** A status request is at most this long. Earlier versions of Lockstep ignore a longer request on its subject. */
+/** A status request is at most this long. A longer request on its subject belongs to another question. */
 const STATUS_ID_BYTES_MAX = 64
 
 /** Several questions share these subjects, which the servers reserve for the operator and for each replica. */
@@ -99,19 +99,33 @@ const STATUS_SUBJECTS = {
   isDroppable: true,
 } as const
 
-/** Asks for each replica's status report. The asker validates the fields that it uses. */
+/** Asks for each replica's status report. The asker validates the fields that it uses. A replica that is too old counts as silent. */
 export const STATUS: Question<GroupPlace, undefined, ReplicaReport> = {
   ...STATUS_SUBJECTS,
   encodeRequest: (_, { id }) => Buffer.from(id),
   decodeRequest: (bytes) => ({ id: textOf(bytes), request: undefined }),
   encodeAnswer: (report, id) => encodeJson({ survey: id, ...report }),
   decodeAnswer(bytes, id) {
-    const { survey, ...report }: ReplicaReport & { survey: unknown } = JSON.parse(textOf(bytes))
-    return survey === id ? report : undefined
+    const report = SURVEY.decodeAnswer(bytes, id)
+    return report === TOO_OLD ? undefined : report
   },
   requestBytesMax: STATUS_ID_BYTES_MAX,
   requestsPerSecond: 100,
   resendMs: 400,
+}
+
+/** Takes the place of the report of a replica of Lockstep 0.2.0 or earlier, which nothing may read. */
+export const TOO_OLD = "too old"
+
+/** Like {@link STATUS}, but tells a replica that is too old from a silent one. Every report since 0.3.0 has `inheritsOptions`. */
+export const SURVEY: Question<GroupPlace, undefined, ReplicaReport | typeof TOO_OLD> = {
+  ...STATUS,
+  encodeAnswer: (report, id) => encodeJson({ survey: id, ...(report !== TOO_OLD && report) }),
+  decodeAnswer(bytes, id) {
+    const { survey, ...report }: ReplicaReport & { survey: unknown } = JSON.parse(textOf(bytes))
+    if (survey !== id) return undefined
+    return Object.hasOwn(report, "inheritsOptions") ? report : TOO_OLD
+  },
 }
 
 /** Asks what is slow. Only a replica that finds something answers, so asking often is cheap. The asker validates the answer. */

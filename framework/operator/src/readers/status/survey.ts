@@ -1,10 +1,11 @@
 import { GroupName, type Roster } from "@lockstep/core"
 import { type Connection, type ConnectionOptions, describeGroup, openConnection } from "@lockstep/nats"
-import { ask, type ReplicaReport, STATUS } from "@lockstep/runtime"
+import { ask, type ReplicaReport, SURVEY, TOO_OLD } from "@lockstep/runtime"
 import * as z from "zod"
 import { type PoolMember } from "@lockstep/replication"
 import { MessagingReportSchema } from "../outbox/answers.ts"
 import { type LogState, readLogs } from "./survey-logs.ts"
+import { sortOutTooOld } from "../../too-old.ts"
 import { compareNames } from "../../text/figures.ts"
 
 export type { LogState }
@@ -34,6 +35,8 @@ export interface GroupStatusSnapshot {
   readonly replicas: ReadonlyArray<ReplicaReportWithClockSkew>
   /** Names of the expected replicas that did not reply. */
   readonly silent: ReadonlyArray<string>
+  /** Names of the replicas that run Lockstep 0.2.0 or earlier. They count as silent. Absent if there are none. */
+  readonly tooOld?: ReadonlyArray<string>
   readonly logs: ReadonlyArray<LogState>
 }
 
@@ -86,22 +89,26 @@ export async function requestReplicaReports(
   group: string,
   names: ReadonlyArray<string>,
   patienceMs = PATIENCE_MS,
-): Promise<Pick<GroupStatusSnapshot, "replicas" | "silent">> {
+): Promise<Pick<GroupStatusSnapshot, "replicas" | "silent" | "tooOld">> {
   const requestedAtMs = Date.now()
-  const reports = await ask(STATUS, { connection, group }, undefined, {
+  const answers = await ask(SURVEY, { connection, group }, undefined, {
     timeoutMs: patienceMs,
-    validate(report, replica): ReplicaReportWithClockSkew | undefined {
+    validate(report, replica): ReplicaReportWithClockSkew | typeof TOO_OLD | undefined {
+      if (report === TOO_OLD) return report
       const parsed = ReplicaReportSchema.parse(report) as unknown as ReplicaReport // the fields in use are validated
       const clockAheadMs =
         Math.max(0, parsed.clockMs - Date.now()) + Math.min(0, parsed.clockMs - requestedAtMs)
       return parsed.replica === replica ? { ...parsed, clockAheadMs } : undefined
     },
-    isEnough: (answers) => names.length > 0 && names.every((name) => answers.has(name)),
+    isEnough: (found) => names.length > 0 && names.every((name) => found.has(name)),
     graceMs: UNLISTED_GRACE_MS,
   })
+  const { replicas, ...old } = sortOutTooOld(answers)
+  const isSilent = (name: string): boolean => !replicas.some(({ replica }) => replica === name)
   return {
-    replicas: [...reports.values()].toSorted((a, b) => compareNames(a.replica, b.replica)),
-    silent: [...new Set(names)].filter((name) => !reports.has(name)).toSorted(compareNames),
+    replicas: replicas.toSorted((a, b) => compareNames(a.replica, b.replica)),
+    silent: [...new Set(names)].filter(isSilent).toSorted(compareNames),
+    ...old,
   }
 }
 

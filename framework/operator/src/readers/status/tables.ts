@@ -107,6 +107,10 @@ function severityOf(cell: TableCell): number {
   return ["down", "diverged"].includes(cell.text) ? 2 : 1
 }
 
+function silenceOf(name: string, { tooOld }: GroupOverview): string {
+  return tooOld?.includes(name) === true ? "too old" : "no reply"
+}
+
 /** Has one row for each replica of a placed group. */
 function poolTable(overview: GroupOverview): StatusTable {
   const { replicas, silent, placement, load } = overview
@@ -133,7 +137,7 @@ function poolTable(overview: GroupOverview): StatusTable {
       placement?.pool.find((member) => member.name === name)?.zone ?? UNKNOWN_CELL,
       stateCellOf(
         report === undefined
-          ? "no reply"
+          ? silenceOf(name, overview)
           : (report.partitions.map(notServingReasonOf).find(Boolean) ?? (report.live ? undefined : "failed")),
       ),
       formatCount(own?.callsPerSecond),
@@ -243,7 +247,9 @@ function replicaTable(overview: GroupOverview): StatusTable {
   )
   const silent = overview.silent.map((name) =>
     columns
-      .map((column): TableCell => (column === "State" ? { text: "no reply", tone: "bad" } : UNKNOWN_CELL))
+      .map((column): TableCell =>
+        column === "State" ? { text: silenceOf(name, overview), tone: "bad" } : UNKNOWN_CELL,
+      )
       .with(0, name),
   )
   const rows = [...replied, ...silent].toSorted(([a], [b]) => compareNames(cellTextOf(a), cellTextOf(b)))
