@@ -267,11 +267,6 @@ describe("inspecting an actor", { timeout: 120_000 }, () => {
       status: "silent",
       detail: "is not running",
     })
-    // A replica of an earlier release listens for checkpoint transfers, but not for questions.
-    await using earlier = await openConnection({ servers: server.url, name: "test" })
-    earlier.subscribe("transfer.ring.0.r3.*", () => undefined)
-    await earlier.flush()
-    expect((await group.inspector.actor("Note", "k1")).replicas[3]?.status).toBe("earlier-release")
   })
 
   it("reads an evicted actor without loading it or writing to the log, and cuts a large one", async () => {

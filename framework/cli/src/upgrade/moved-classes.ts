@@ -53,7 +53,7 @@ async function checkVacated(
     if (census.replicas.length === 0 && !isMoved)
       throw refusal(
         `this build has no class in group ${group}, but no replica has reported whether that group has data`,
-        "check lockstep status. If the replicas run an earlier version of Lockstep, first upgrade with the group's classes",
+        "check lockstep status, then run the same command again",
       )
     const found = removalRefusalOf(
       census.classes.filter(({ type }) => types.includes(type)),

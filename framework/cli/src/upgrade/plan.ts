@@ -174,7 +174,7 @@ function checkVoters(group: GroupUpgrade): void {
   if (poolOf(deployment) !== undefined)
     throw refusal(
       `${label}the manifest places the group on other replicas than its current voters`,
-      "run lockstep apply first. If the replicas run an earlier version of Lockstep, upgrade with the earlier manifest",
+      "run lockstep apply, then lockstep upgrade",
     )
   if (others.length === 0 && hasNewBuild) return
   const alternative = `. If ${others.join(" and ")} cannot run the group's current build, start ${others.length === 1 ? "it" : "them"} with the new build and run only lockstep upgrade`

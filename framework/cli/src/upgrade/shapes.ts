@@ -120,7 +120,7 @@ async function checkClassSet(group: GroupUpgrade, project: ReadonlyArray<ActorCl
   if (census.replicas.length === 0 && !activeBuildIdsOf(before).has(group.build))
     throw refusal(
       `${label}this build lacks the class ${leaving[0]} in group ${manifest.group}, but no replica has reported whether the class has data`,
-      "check lockstep status. If the replicas run an earlier version of Lockstep, first upgrade with the class in its group",
+      "check lockstep status, then run the same command again",
     )
   const data = census.classes.filter(({ type }) => leaving.includes(type))
   const found = removalRefusalOf(data, { group: manifest.group, project })

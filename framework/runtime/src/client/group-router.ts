@@ -107,7 +107,7 @@ export class GroupRouter implements ClientBackend {
       this.#routes.set(definition, certain)
       return certain
     }
-    // The replicas of the only group may be down, or too old to list their classes.
+    // The replicas of the only group may be down.
     const only = this.#silentDefaultGroup(definition)
     if (only === undefined) return undefined
     if (performance.now() < this.#listedMs + LIST_FRESH_MS) this.#presumed.add(definition)
@@ -223,7 +223,7 @@ export class GroupRouter implements ClientBackend {
     const tryKnown = (): Promise<unknown> => Promise.all(this.#familyNames(definition).map(tryGroup))
     const listing = this.#list()
     const isListed = await isSoon(listing)
-    // Replicas of earlier versions of Lockstep list no classes, and must stay reachable while the log is unavailable.
+    // A call waits for silent replicas of the only group, and does not fail because the log is unavailable.
     if (this.#silentDefaultGroup(definition) !== undefined) {
       this.#presumed.add(definition)
       return failures

@@ -11,7 +11,7 @@ export interface ClassCensus {
   readonly shapes: ReadonlyArray<ClassShape>
   /** The versions and fields that the rows have, of the removed classes that were asked for. */
   readonly stored: ReadonlyArray<ClassShape>
-  /** The replicas that have answered. A replica of an earlier version of Lockstep never does. */
+  /** The replicas that have answered. */
   readonly replicas: ReadonlyArray<string>
 }
 

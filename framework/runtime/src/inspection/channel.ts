@@ -1,14 +1,14 @@
 import { OPERATOR_SOURCE, type ReplicaId } from "@lockstep/core"
-import { logIdentityOf, openRequestSender, signatureVerifierForLog } from "@lockstep/nats"
+import { logIdentityOf, signatureVerifierForLog } from "@lockstep/nats"
 import { Inquiry } from "../control/ask.ts"
 import { INSPECTION, type InspectedPartition, type InspectionReply } from "../control/questions.ts"
 import { serve } from "../control/serve.ts"
-import { checkpointTransferSubject, OPERATOR_PEER } from "../transport/subjects.ts"
+import { OPERATOR_PEER } from "../transport/subjects.ts"
 import { decodeObject, type InspectionQuestion, isQuestion } from "../reports/inspection.ts"
 
 /** @internal The reason why a replica gave no answer. */
 export type Unanswered =
-  | { readonly _tag: "Stopped" | "EarlierRelease" | "Silent" | "Forbidden" }
+  | { readonly _tag: "Stopped" | "Silent" | "Forbidden" }
   | { readonly _tag: "Failed"; readonly error: string }
 
 type Result = { readonly _tag: "Answered"; readonly answer: unknown } | Unanswered
@@ -31,8 +31,7 @@ export async function askReplicas(
   using inquiry = new Inquiry(INSPECTION, place, { replicas, asker: from, validate: resultOf, onNoResponder })
   function onNoResponder(replica: string): void {
     misses.set(replica, (misses.get(replica) ?? 0) + 1)
-    if (misses.get(replica) === MISSES_MAX)
-      void absenceOf(place, replica, from).then((why) => inquiry.settle(replica, why))
+    if (misses.get(replica) === MISSES_MAX) inquiry.settle(replica, { _tag: "Stopped" })
   }
   const { answers } = inquiry
   await inquiry.repeat(question, () => replicas.every((replica) => answers.has(replica)), of.timeoutMs)
@@ -42,17 +41,6 @@ export async function askReplicas(
 function resultOf(reply: InspectionReply): Result {
   if ("answer" in reply) return { _tag: "Answered", answer: reply.answer }
   return reply.error === FORBIDDEN ? { _tag: "Forbidden" } : { _tag: "Failed", error: reply.error }
-}
-
-/** Every version of Lockstep subscribes to checkpoint transfers, and ignores an empty message there. */
-async function absenceOf(place: InspectedPartition, replica: string, from: string): Promise<Unanswered> {
-  const { connection, group, partition } = place
-  let isStopped = false
-  const sender = openRequestSender(connection, () => (isStopped = true))
-  sender.send(checkpointTransferSubject(group.group, partition, replica, from), Buffer.alloc(0), 0)
-  await connection.flush().catch(() => (isStopped = true))
-  sender.close()
-  return { _tag: isStopped ? "Stopped" : "EarlierRelease" }
 }
 
 /**

@@ -38,7 +38,7 @@ export interface Offer {
   readonly obstacle?: string
   /** True if this process ran on the files while the log existed, and the log showed that they are its latest. */
   readonly isConfirmed?: boolean
-  /** True if the replica's release answers `Compact`. */
+  /** Lockstep 0.3.0 compacts a group only if each running replica says true. */
   readonly compacts?: boolean
   /** After `Compact`, why deleted data may remain. Each reason is the predicate of a sentence. */
   readonly caveats?: ReadonlyArray<string>

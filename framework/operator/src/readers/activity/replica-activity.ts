@@ -111,7 +111,7 @@ export class ActivityPoller {
     }
     if (this.#isWithheld) return `The calls and errors of group ${group} need the operator's key.`
     if (Object.keys(this.#clocks).length > 0) return undefined
-    return `No replica of group ${group} reports its calls. The replicas must be running this version of Lockstep, and they answer only the operator's key.`
+    return `No replica of group ${group} reports its calls. The replicas must be running, and they answer only the operator's key.`
   }
 
   /** Waits only briefly, because some modes serve while JetStream is unavailable. */

@@ -242,11 +242,6 @@ function reasonOf(reply: Unanswered): Omit<UnreadCopy, "replica"> {
       return { status: "silent", detail: "is not running" }
     case "Silent":
       return { status: "silent", detail: "does not answer" }
-    case "EarlierRelease":
-      return {
-        status: "earlier-release",
-        detail: "runs an earlier version of Lockstep, which cannot be inspected",
-      }
     case "Forbidden":
       return { status: "unavailable", detail: "has refused the key" }
     case "Failed":

@@ -35,7 +35,7 @@ export interface StateComparison {
 /** A replica from which no copy was read. */
 export interface UnreadCopy {
   readonly replica: string
-  readonly status: "silent" | "earlier-release" | "unavailable"
+  readonly status: "silent" | "unavailable"
   /** The reason, as the predicate of a sentence: "does not answer". */
   readonly detail: string
 }

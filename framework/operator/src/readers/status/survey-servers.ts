@@ -4,9 +4,6 @@ import * as z from "zod"
 const StreamSchema = z.object({
   config: z.object({ metadata: z.record(z.string(), z.string()).optional() }).optional(),
   state: z.object({ last_seq: z.number() }),
-  consumer_detail: z
-    .array(z.object({ name: z.string(), delivered: z.object({ stream_seq: z.number() }) }))
-    .default([]),
 })
 
 const MetadataGroupSchema = z.object({
@@ -55,10 +52,6 @@ const DETAILS = {
   settings: () => ({}),
   storage: ({ jetStreamDomain: domain }: Connection) => ({ domain }),
   streams: streamReportRequestOf,
-  consumers: (connection: Connection) => ({
-    ...streamReportRequestOf(connection),
-    consumer: connection.account !== undefined,
-  }),
 }
 const RESEND_INTERVAL_MS = 400
 
