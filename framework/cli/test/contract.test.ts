@@ -3,9 +3,15 @@ import { describe, expect, it } from "vitest"
 import { valueChangesOf } from "../src/contract/contract.ts"
 import { printable, printableJson } from "../src/terminal.ts"
 import { moduleOf } from "../src/contract/module.ts"
-import { signatureOf } from "../src/contract/typescript-writer.ts"
 
-const method: ApiMethod = { name: "m", target: "A/m", kind: "command", isAsynchronous: false, result: {} }
+const method: ApiMethod = {
+  name: "m",
+  target: "A/m",
+  kind: "command",
+  isAsynchronous: false,
+  parameters: [],
+  result: {},
+}
 
 function classOf(name: string, methods: ReadonlyArray<ApiMethod> = []): ApiClass {
   const mode = { kind: "state-machine", quorum: 2, rules: {}, reads: [] }
@@ -41,10 +47,6 @@ describe("a contract module", () => {
       expect(valueChangesOf(earlier, [plain]).join()).toContain("no longer has the value class D")
       expect(valueChangesOf(earlier, [classOf("B"), { ...valued, values: ["D", "E"] }])).toEqual([])
     }
-  })
-
-  it("takes any arguments for a method of an earlier release", () => {
-    expect(signatureOf(method)).toBe("m(...args: Array<unknown>): unknown")
   })
 })
 

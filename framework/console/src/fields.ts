@@ -27,10 +27,6 @@ export function fieldsOf(
   { parameters }: ApiMethod,
   form: URLSearchParams | undefined,
 ): ReadonlyArray<Markup> {
-  if (parameters === undefined)
-    return [
-      markup`<div><label for="arguments">Arguments ${quiet("JSON array")}</label><textarea id="arguments" name="arguments" rows="3" spellcheck="false">\n${form?.get("arguments") ?? "[]"}</textarea></div>`,
-    ]
   return parameters.map((parameter, index) => {
     const { name, schema, isOptional } = parameter
     const id = `argument-${index}`
@@ -42,7 +38,6 @@ export function fieldsOf(
 
 /** Returns the JSON form of the submitted arguments. Throws InvalidJson, which names the parameter. */
 export function argumentsOfForm({ parameters, target }: ApiMethod, form: URLSearchParams): Json {
-  if (parameters === undefined) return parseJson(form.get("arguments") ?? "[]")
   const entries = parameters.flatMap((parameter, index): Array<[string, Json]> => {
     const { name, schema, isOptional } = parameter
     const [text, tag] = [form.get(`argument-${index}`) ?? "", tagOf(schema)]
@@ -64,10 +59,10 @@ function takesEmptyText(schema: JsonSchema): boolean {
 
 /** Returns the parameters as TypeScript would write them. */
 export function signatureOf({ parameters }: ApiMethod): string {
-  const parts = parameters?.map(
+  const parts = parameters.map(
     ({ name, schema, isOptional }) => `${name}${isOptional ? "?" : ""}: ${typeNameOf(schema)}`,
   )
-  return `(${parts?.join(", ") ?? "…"})`
+  return `(${parts.join(", ")})`
 }
 
 function controlOf({ schema, isOptional }: ApiParameter, id: string, text: string | undefined): Markup {

@@ -95,15 +95,12 @@ describe("values", () => {
 
 describe("the form", () => {
   const parameter = (name: string, schema: JsonSchema, isOptional = false) => ({ name, schema, isOptional })
-  const bare: ApiMethod = {
+  const method: ApiMethod = {
     name: "pay",
     target: "Wallet/pay",
     kind: "command",
     isAsynchronous: false,
     result: {},
-  }
-  const method = {
-    ...bare,
     parameters: [
       parameter("order", { type: "string" }),
       parameter("cents", { type: "object", properties: { $bigint: { type: "string" } } }),
@@ -129,10 +126,6 @@ describe("the form", () => {
       cents: { $bigint: "12" },
       card: { last: 1 },
     })
-  })
-
-  it("takes an array for replicas that do not describe their parameters", () => {
-    expect(argumentsOfForm(bare, new URLSearchParams({ arguments: '["a", 1]' }))).toEqual(["a", 1])
   })
 })
 

@@ -34,7 +34,7 @@ function argumentsOf({ request, limits }: Incoming, method: ApiMethod, body: str
       argumentOf({ request, limits }, method, name, texts),
     ])
     // A POST that has lost its body must not pass for one with null or an empty array.
-    for (const parameter of request.method === "POST" ? [] : (method.parameters ?? [])) {
+    for (const parameter of request.method === "POST" ? [] : method.parameters) {
       const omitted = query.has(parameter.name) ? undefined : queryFormOf(parameter).omitted
       if (omitted !== undefined) entries.push([parameter.name, omitted])
     }
@@ -47,7 +47,7 @@ function argumentsOf({ request, limits }: Incoming, method: ApiMethod, body: str
     return parseJson(body)
   } catch (cause) {
     if (!(cause instanceof InvalidJson)) throw cause
-    const names = (method.parameters ?? []).map(({ name }) => `"${name}": …`)
+    const names = method.parameters.map(({ name }) => `"${name}": …`)
     throw new Refusal(
       "InvalidRequest",
       `The body ${cause.problem}. Send JSON of the form {${names.join(", ")}}.`,
@@ -61,13 +61,13 @@ function argumentOf(
   name: string,
   texts: ReadonlyArray<string>,
 ): Json {
-  const parameter = method.parameters?.find((one) => one.name === name)
-  if (parameter === undefined && method.parameters !== undefined) return null // refused with the known names
-  const [described, [text = ""]] = [parameter ?? { name, schema: {}, isOptional: false }, texts]
+  const parameter = method.parameters.find((one) => one.name === name)
+  if (parameter === undefined) return null // refused with the known names
+  const [text = ""] = texts
   // A POST refuses broken JSON, which a command would otherwise store as a string.
-  if (request.method !== "POST" && texts.length === 1 && isUntyped(described) && !isJson(text)) return text
+  if (request.method !== "POST" && texts.length === 1 && isUntyped(parameter) && !isJson(text)) return text
   try {
-    return queryFormOf(described).read(texts, limits.depthMax)
+    return queryFormOf(parameter).read(texts, limits.depthMax)
   } catch (cause) {
     throw cause instanceof InvalidJson
       ? new InvalidJson({ target: method.target, path: name }, cause.problem)

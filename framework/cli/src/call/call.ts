@@ -112,7 +112,7 @@ function readsOf(text: string | undefined): Reads | undefined {
 }
 
 function bodyOf({ parameters }: ApiMethod, { body, values }: CallFlags): Json {
-  return body === undefined ? values.map((text, i) => jsonOfArgument(parameters?.[i], text)) : parseJson(body)
+  return body === undefined ? values.map((text, i) => jsonOfArgument(parameters[i], text)) : parseJson(body)
 }
 
 /** Like `jsonFromText`, but also reads `12n` as a bigint, and a day as a date. */

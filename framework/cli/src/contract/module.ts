@@ -62,7 +62,7 @@ function linesOfClass(
   ]
 }
 
-function notesOf({ kind, workflow, allow, parameters = [] }: ApiMethod): string {
+function notesOf({ kind, workflow, allow, parameters }: ApiMethod): string {
   const described = parameters.flatMap(({ name, schema: { description } }) =>
     typeof description === "string" ? `@param ${name} ${description}` : [],
   )

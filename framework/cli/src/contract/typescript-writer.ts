@@ -46,7 +46,6 @@ export class TypeWriter {
   }
 
   parametersOf({ parameters }: ApiMethod): string {
-    if (parameters === undefined) return "...args: Array<unknown>"
     const required = parameters.findLastIndex(({ isOptional }) => !isOptional)
     const all = parameters.map(({ name, schema, isOptional }, i) => {
       const [label, type] = [IDENTIFIER.test(name) ? name : `arg${i}`, this.#rootOf(schema, "Readonly")]

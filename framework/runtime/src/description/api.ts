@@ -43,10 +43,7 @@ export interface ApiClass {
   readonly version: number
   /** The replication mode: its `kind`, its options (`rules`), and the `reads` that queries may request. */
   readonly mode: ModeContract
-  /**
-   * Whether the class has `messaging: true`, and so can have events. Replicas of an earlier version of Lockstep
-   * do not say, so their classes count if the mode has messaging.
-   */
+  /** Whether the class has `messaging: true`, and so can have events. */
   readonly messaging: boolean
   /** The sorted names of the value classes. Absent if the class lacks the option `values`. */
   readonly values?: ReadonlyArray<string>
@@ -66,11 +63,8 @@ export interface ApiMethod {
   readonly isAsynchronous: boolean
   /** The callers that may call the method. Absent if every caller may. */
   readonly allow?: ReadonlyArray<string>
-  /**
-   * The parameters in order, without the context. Absent if the replicas run a version of Lockstep that does
-   * not describe them. The arguments are then an array, or an object with the names `arg0`, `arg1` and so on.
-   */
-  readonly parameters?: ReadonlyArray<ApiParameter>
+  /** The parameters in order, without the context. */
+  readonly parameters: ReadonlyArray<ApiParameter>
   /**
    * Present if the method has `args`. Lists the indexes of the parameters whose schemas transform their input.
    * A caller without the class's code cannot run a transform, so it asks the replicas to do so.

@@ -127,16 +127,13 @@ export function declarationOf({
       kind: method.kind,
       ...(method.isAsynchronous && { isAsynchronous: true }),
       ...(method.workflow && { isWorkflow: true }),
-      ...(method.parameters && { parameters: method.parameters.length }),
+      parameters: method.parameters.length,
       ...(method.transforms && { transforms: method.transforms }),
     })),
   }
 }
 
-/**
- * Completes a replica's description of a class, which lacks some fields if the replica runs an earlier version
- * of Lockstep.
- */
+/** Completes a replica's description of a class with what follows from its group and its mode. */
 export function apiClassOf(
   { name, version, mode, messaging, values, methods }: ClassDescription,
   group: string,
@@ -146,13 +143,12 @@ export function apiClassOf(
     group,
     version,
     mode: { ...mode, reads: modeFromRules(mode)?.traits.reads ?? mode.reads },
-    messaging: messaging ?? "quorum" in (modeFromRules(mode)?.messaging ?? {}),
+    messaging,
     ...(values && { values }),
     methods: methods.map((method) => ({
       ...method,
       ...(values && { values }),
       target: `${name}/${method.name}`,
-      result: method.result ?? {},
     })),
   }
 }
@@ -204,5 +200,5 @@ function schemaOf(validate: StandardSchema["~standard"]["validate"]): StandardSc
 }
 
 const PASSING = schemaOf((value) => ({ value }))
-/** The limit for a method whose replicas do not say how many parameters it has. */
+/** The limit for a method whose declaration does not say how many parameters it has. */
 const PARAMETERS_MAX = 255

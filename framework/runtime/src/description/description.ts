@@ -19,14 +19,11 @@ import { replicationModeOf } from "../classes/hosting.ts"
 import type { ApiMethod, ApiParameter } from "./api.ts"
 import { argumentSchemaOf, resultSchemaOf, schemaOfDesignType } from "./schema/convert.ts"
 
-/**
- * A class's entry in a contract, with the fields that a description adds. Earlier versions of Lockstep send
- * none of them.
- */
+/** A class's entry in a contract, with the fields that a description adds. */
 export interface ClassDescription extends ClassContract {
-  readonly messaging?: boolean
+  readonly messaging: boolean
   readonly values?: ReadonlyArray<string>
-  readonly methods: ReadonlyArray<MethodContract & Partial<MethodDetails>>
+  readonly methods: ReadonlyArray<MethodContract & MethodDetails>
 }
 
 type MethodDetails = Pick<

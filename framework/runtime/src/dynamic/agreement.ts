@@ -36,8 +36,6 @@ export class DescriptionAgreement {
   /** For each replica, its classes as JSON text by name. */
   readonly #stated = new Map<ReplicaId, ReadonlyMap<string, string>>()
   readonly #elsewhere = new Map<ReplicaId, ReadonlyArray<ClassLocation>>()
-  /** The replicas for which the NATS server has found no subscriber. */
-  readonly #absent = new Set<ReplicaId>()
   readonly #agreed = new Map<string, { readonly text: string; readonly description: ClassDescription }>()
 
   /** The agreed classes. A class is the same object for as long as its description is the same. */
@@ -45,7 +43,7 @@ export class DescriptionAgreement {
     return Array.from(this.#agreed.values(), ({ description }) => description)
   }
 
-  /** Records a replica's description or contract. Returns false if the bytes are malformed. */
+  /** Records a replica's description. Returns false if the bytes are malformed. */
   state(replica: ReplicaId, bytes: Uint8Array): boolean {
     const { classes, elsewhere = [] } = decodeContract(bytes) ?? {}
     if (classes === undefined) return false
@@ -55,14 +53,12 @@ export class DescriptionAgreement {
       return false // nested too deeply
     }
     this.#elsewhere.set(replica, elsewhere)
-    this.#absent.delete(replica)
     return true
   }
 
   /** Forgets the description of a replica that has stopped, because it may come back with another. */
   markAbsent(replica: ReplicaId): void {
     this.#stated.delete(replica)
-    this.#absent.add(replica)
   }
 
   /** Whether a majority of the voters have sent equal descriptions, so that the others cannot change the result. */
@@ -75,7 +71,6 @@ export class DescriptionAgreement {
   /** Updates the agreed classes. Returns why there are none, or undefined. */
   decide({ voters, needed }: Electorate): string | undefined {
     const stated = this.#statedBy(voters)
-    const isComplete = voters.every((voter) => this.#stated.has(voter) || this.#absent.has(voter))
     for (const name of new Set([
       ...this.#agreed.keys(),
       ...[...stated.values()].flatMap((classes) => Array.from(classes.keys())),
@@ -84,12 +79,7 @@ export class DescriptionAgreement {
         mapAnswers(stated, (classes) => classes.get(name) ?? NO_CLASS),
         this.#agreed.get(name)?.text,
       ]
-      // Replicas of two releases agree only on the fields that both know.
-      const text =
-        winnerOf(texts, { current, needed }) ??
-        (isComplete && current === NO_CLASS
-          ? winnerOf(mapAnswers(texts, withoutDetails), { current, needed })
-          : undefined)
+      const text = winnerOf(texts, { current, needed })
       if (text === NO_CLASS) this.#agreed.delete(name)
       else if (text !== undefined && text !== current)
         this.#agreed.set(name, { text, description: JSON.parse(text) })
@@ -99,7 +89,7 @@ export class DescriptionAgreement {
     const cause =
       missing.length === 0
         ? "their descriptions differ"
-        : `${missing.join(", ")} ${missing.length === 1 ? "is down, or runs" : "are down, or run"} an earlier version of Lockstep`
+        : `${missing.join(", ")} ${missing.length === 1 ? "is" : "are"} down`
     return `${needed} of its replicas must describe the classes${needed > 1 ? " alike" : ""}, but ${cause}`
   }
 
@@ -146,11 +136,4 @@ function tally(
   return groupEqual(texts, Object.is)
     .map(({ first, replicas }) => ({ text: first, count: replicas.size }))
     .toSorted((a, b) => b.count - a.count)
-}
-
-function withoutDetails(text: string): string {
-  if (text === NO_CLASS) return text
-  const { name, version, mode, values, methods }: ClassDescription = JSON.parse(text)
-  const plain = methods.map((one) => ({ name: one.name, kind: one.kind, isAsynchronous: one.isAsynchronous }))
-  return JSON.stringify({ name, version, mode, values, methods: plain })
 }

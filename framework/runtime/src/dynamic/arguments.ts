@@ -31,11 +31,11 @@ export async function argumentsFromJson(method: ApiMethod, body: Json | undefine
   const validators = VALIDATORS.get(method) ?? (await compile(method))
   try {
     const given = positionalOf(method, body === undefined ? [] : body)
-    const args = (method.parameters ?? given.map(() => undefined)).map((parameter, i) => {
+    const args = method.parameters.map((parameter, i) => {
       try {
         return argumentOf(parameter, given[i], validators[i], method.values ? "values" : "plain")
       } catch (cause) {
-        throw nestedError(cause, parameter?.name ?? `arg${i}`)
+        throw nestedError(cause, parameter.name)
       }
     })
     return args.length > given.length ? args.slice(0, given.length) : args
@@ -48,7 +48,7 @@ export async function argumentsFromJson(method: ApiMethod, body: Json | undefine
 const VALIDATORS = new WeakMap<ApiMethod, ReadonlyArray<Validator | undefined>>()
 
 async function compile(method: ApiMethod): Promise<ReadonlyArray<Validator | undefined>> {
-  const schemas = (method.parameters ?? []).map(({ schema }) => schema)
+  const schemas = method.parameters.map(({ schema }) => schema)
   // Ajv is slow to load, and many programs never need it.
   const loaded = schemas.every(isAny) ? undefined : await import("../description/schema/validator.ts")
   // Replicas check little or nothing for a method without `args`.
@@ -64,7 +64,7 @@ async function compile(method: ApiMethod): Promise<ReadonlyArray<Validator | und
 /** Returns the JSON of each argument, up to the last one that the body has. */
 function positionalOf({ parameters }: ApiMethod, body: Json): ReadonlyArray<Json | undefined> {
   if (isJsonArray(body)) {
-    if (parameters === undefined || body.length <= parameters.length) return body
+    if (body.length <= parameters.length) return body
     throw new InvalidJson(
       { path: `[${parameters.length}]` },
       `is one argument too many; ${takes(parameters)}`,
@@ -74,8 +74,7 @@ function positionalOf({ parameters }: ApiMethod, body: Json): ReadonlyArray<Json
     throw new InvalidJson({ path: "" }, "must be an object of arguments by name, or an array of arguments")
   const given: Array<Json | undefined> = []
   for (const name of Object.keys(body)) {
-    const index =
-      parameters?.findIndex((one) => one.name === name) ?? Number(/^arg(0|[1-9]\d?)$/.exec(name)?.[1] ?? -1)
+    const index = parameters.findIndex((one) => one.name === name)
     if (index < 0)
       throw new InvalidJson({ path: pathOf("", name) }, `is not a parameter; ${takes(parameters)}`)
     while (given.length < index) given.push(undefined)
@@ -85,22 +84,20 @@ function positionalOf({ parameters }: ApiMethod, body: Json): ReadonlyArray<Json
 }
 
 function argumentOf(
-  parameter: ApiParameter | undefined,
+  { isOptional }: ApiParameter,
   json: Json | undefined,
   validate: Validator | undefined,
   dialect: JsonDialect,
 ): unknown {
   if (json === undefined) {
-    if (parameter?.isOptional === false) throw new InvalidJson({ path: "" }, "is missing")
+    if (!isOptional) throw new InvalidJson({ path: "" }, "is missing")
     return undefined
   }
   const value = readJson(json, dialect) // first, because it limits the nesting
-  if (value !== undefined || parameter?.isOptional === false) validate?.(json)
+  if (value !== undefined || !isOptional) validate?.(json)
   return value
 }
 
 function takes(parameters: ApiMethod["parameters"]): string {
-  if (parameters === undefined)
-    return "the replicas run a version of Lockstep that names no parameters, so use arg0, arg1 and so on"
   return `the method takes ${parameters.map(({ name }) => name).join(", ") || "no arguments"}`
 }

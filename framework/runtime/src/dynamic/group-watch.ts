@@ -1,5 +1,5 @@
 import { ReplicaId, invariant } from "@lockstep/core"
-import { type Connection, type GroupDescriptor, openRequestSender, type RequestSender } from "@lockstep/nats"
+import type { Connection, GroupDescriptor } from "@lockstep/nats"
 import { Inquiry } from "../control/ask.ts"
 import {
   DESCRIPTION,
@@ -9,7 +9,6 @@ import {
   OPERATOR_DESCRIPTION,
 } from "../control/questions.ts"
 import { until } from "../control/until.ts"
-import { replicaContractRequestSubject } from "../transport/subjects.ts"
 import { DescriptionAgreement, votersOf, type Electorate, electoratesOf } from "./agreement.ts"
 import { writeQuorumOf } from "../description/declaration.ts"
 import type { ClassDescription } from "../description/description.ts"
@@ -20,10 +19,7 @@ const FIRST_REPLY_WAIT_MS = 3000
 /** How long a replica counts as running after its latest reply. */
 const RUNNING_MS = 3000
 
-/**
- * Asks one group's replicas for their descriptions. A replica of an earlier version of Lockstep gives its
- * contract instead. The voters of one partition speak for the group, for as long as they agree.
- */
+/** Asks one group's replicas for their descriptions. The voters of one partition speak for the group, for as long as they agree. */
 export class GroupWatch {
   /** The group's configuration, as last read from the log. */
   group: GroupDescriptor
@@ -34,10 +30,9 @@ export class GroupWatch {
   readonly #digests = new Map<ReplicaId, string>()
   /** The time of each running replica's latest reply. */
   readonly #repliedMs = new Map<ReplicaId, number>()
-  /** Every replica that has been asked. A request's token is its index here. */
+  /** Every replica that has been asked. */
   readonly #asked: Array<ReplicaId> = []
   readonly #inquiry: Inquiry<GroupPlace, { readonly known: string }, Uint8Array, void>
-  readonly #contracts: RequestSender
   /** The replicas that have replied to the latest request or have turned out to be absent. */
   readonly #replied = new Set<ReplicaId>()
   /** The partition whose voters are asked. The first is random, which spreads the readers over the pool. */
@@ -51,7 +46,6 @@ export class GroupWatch {
     this.#isOperator = isOperator(connection)
     this.group = group
     this.#partition = Math.floor(Math.random() * group.partitions)
-    this.#contracts = openRequestSender(connection, (token) => this.#markAbsent(this.#asked[token]))
     const question = this.#isOperator ? OPERATOR_DESCRIPTION : DESCRIPTION
     this.#inquiry = new Inquiry(
       question,
@@ -60,11 +54,7 @@ export class GroupWatch {
         replicas: this.#asked,
         // The agreement keeps the descriptions, so the inquiry keeps none.
         validate: (bytes, replica) => this.#receive(ReplicaId(replica), bytes),
-        onNoResponder: (name) => {
-          const replica = ReplicaId(name)
-          const subject = replicaContractRequestSubject(group.group, replica)
-          this.#contracts.send(subject, Buffer.from(this.#inquiry.id), this.#asked.indexOf(replica))
-        },
+        onNoResponder: (replica) => this.#markAbsent(ReplicaId(replica)),
       },
     )
   }
@@ -105,7 +95,6 @@ export class GroupWatch {
 
   close(): void {
     this.#inquiry[Symbol.dispose]()
-    this.#contracts.close()
   }
 
   get #electorate(): Electorate {
@@ -172,8 +161,7 @@ export class GroupWatch {
     this.#replied.add(replica)
   }
 
-  #markAbsent(replica: ReplicaId | undefined): void {
-    if (replica === undefined) return
+  #markAbsent(replica: ReplicaId): void {
     this.#agreement.markAbsent(replica)
     this.#digests.delete(replica)
     this.#repliedMs.delete(replica)

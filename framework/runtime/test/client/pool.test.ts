@@ -2,6 +2,8 @@ import { ClientId, GroupName, initialRoster, Partition, ReplicaId } from "@locks
 import { type Connection, type GroupDescriptor, openConnection, startServer } from "@lockstep/nats"
 import { afterAll, beforeAll, expect, it, vi } from "vitest"
 import { ReplicaContractPoller } from "../../src/client/contract-watch.ts"
+import { DESCRIPTION } from "../../src/control/questions.ts"
+import { serve } from "../../src/control/serve.ts"
 import { GroupWatch } from "../../src/dynamic/group-watch.ts"
 import { replicaContractRequestSubject, voteSubject } from "../../src/transport/subjects.ts"
 
@@ -14,7 +16,7 @@ beforeAll(async () => {
 })
 afterAll(() => stack.disposeAsync())
 
-/** Serves the contracts of the running replicas. A liar understates the quorum, and invents a version. */
+/** Serves the contracts and descriptions of the running replicas. A liar understates the quorum, and invents a version. */
 function poolOf(
   name: string,
   rosters: ReadonlyArray<string>,
@@ -22,22 +24,22 @@ function poolOf(
 ): { group: GroupDescriptor; asked: Set<string> } {
   const founders = rosters.map((roster) => roster.split(" ").map(ReplicaId))
   const [group, asked] = [GroupName(name), new Set<string>()]
-  for (const replica of running.split(" ").map(ReplicaId))
+  for (const replica of running.split(" ").map(ReplicaId)) {
+    const isLiar = replica.startsWith("liar")
+    const mode = {
+      kind: "state-machine",
+      quorum: isLiar ? 1 : 2,
+      rules: { faults: 1, faultModel: "byzantine" },
+      reads: [],
+    }
+    const classes = [{ name: "A", version: isLiar ? 9 : 1, mode, methods: [] }]
+    const answer = Buffer.from(JSON.stringify({ format: 1, classes }))
     connection.subscribe(replicaContractRequestSubject(group, replica), (_, client) => {
       asked.add(replica)
-      const isLiar = replica.startsWith("liar")
-      const mode = {
-        kind: "state-machine",
-        quorum: isLiar ? 1 : 2,
-        rules: { faults: 1, faultModel: "byzantine" },
-        reads: [],
-      }
-      const classes = [{ name: "A", version: isLiar ? 9 : 1, mode, methods: [] }]
-      connection.publish(
-        voteSubject(group, replica, ClientId(Buffer.from(client).toString())),
-        Buffer.from(JSON.stringify({ format: 1, classes })),
-      )
+      connection.publish(voteSubject(group, replica, ClientId(Buffer.from(client).toString())), answer)
     })
+    serve(DESCRIPTION, { connection, group, replica }, () => answer)
+  }
   const sizes = { entryBytesMax: 1, checkpointEveryBatches: 1, checkpointEveryBytes: 1 }
   const members = {
     replicas: [...new Set(founders.flat())],

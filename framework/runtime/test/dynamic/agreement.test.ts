@@ -60,10 +60,6 @@ describe.each(["state-machine", undefined])("in a group that was created for %s"
     expect(read(v2, v2, v1)).toEqual(v2)
     expect(read([], [], v2)).toEqual([])
   })
-
-  it("replicas of two releases agree on the methods without their schemas", () => {
-    expect(readerOf(kind)(v1, [classOf(1)], "absent")).toEqual([classOf(1)])
-  })
 })
 
 it("in a mode that tolerates no lies, one replica suffices, and a stopped one no longer counts", () => {

@@ -1,11 +1,10 @@
-import { type ActorClass, Command, defineActor, Replicated } from "@lockstep/actor"
+import { type ActorClass, Command, Replicated } from "@lockstep/actor"
 import { GroupName, Overloaded, ReplicaId } from "@lockstep/core"
 import { openConnection, startServer } from "@lockstep/nats"
 import { createGroup } from "@lockstep/operator"
-import { contractOf, stateMachine } from "@lockstep/replication"
+import { stateMachine } from "@lockstep/replication"
 import { expect, it } from "vitest"
 import { z } from "zod"
-import { serveReplicaContract } from "../../src/client/contract-watch.ts"
 import { serveDescription } from "../../src/host/description-server.ts"
 import { developSites } from "../../../lockstep/src/develop/development.ts"
 import { connectDynamic } from "../../src/dynamic/index.ts"
@@ -22,7 +21,7 @@ function noteClass(version: number, description = ""): ActorClass {
   return Note
 }
 
-it("follows replicas from an earlier release through an upgrade, beyond max_payload, and ignores one that lies", async () => {
+it("follows replicas through an upgrade, beyond max_payload, and ignores one that lies", async () => {
   await using server = await startServer({ config: "max_payload: 16384" })
   const options = { servers: server.url, group: "main", name: "test" }
   await createGroup({
@@ -32,18 +31,17 @@ it("follows replicas from an earlier release through an upgrade, beyond max_payl
     log: { copies: 1, maxBytes: 2 ** 26, maxEntryBytes: 8192 },
   })
   await using stack = new AsyncDisposableStack()
-  /** Starts the part of a replica that describes it. An earlier release has only the contract. */
-  const start = async (replica: string, actorClass: ActorClass, release: "earlier" | "current") => {
+  /** Starts the part of a replica that describes it. */
+  const start = async (replica: string, actorClass: ActorClass) => {
     const [connection, own] = [
       stack.use(await openConnection(options)),
       { group: GroupName("main"), replica: ReplicaId(replica) },
     ]
-    serveReplicaContract(connection, own, contractOf([[defineActor(actorClass), mode]]))
-    if (release === "current") serveDescription(connection, own, { actors: [actorClass], elsewhere: [] })
+    serveDescription(connection, own, { actors: [actorClass], elsewhere: [] })
     await connection.flush()
     return connection
   }
-  await start("r0", noteClass(99, "a lie"), "current")
+  await start("r0", noteClass(99, "a lie"))
   await using client = await connectDynamic(options)
   await expect(client.classOf("Note")).rejects.toThrow(Overloaded)
   expect([client.api.groups[0]?.problem, client.isConnected]).toEqual([
@@ -51,9 +49,9 @@ it("follows replicas from an earlier release through an upgrade, beyond max_payl
     false,
   ])
 
-  const earlier = await Promise.all(["r1", "r2"].map((replica) => start(replica, noteClass(1), "earlier")))
+  const earlier = await Promise.all(["r1", "r2"].map((replica) => start(replica, noteClass(1))))
   await expect.poll(() => client.api.classes[0]?.version).toBe(1)
-  expect(await client.methodOf("Note", "write")).toEqual({
+  expect(await client.methodOf("Note", "write")).toMatchObject({
     name: "write",
     target: "Note/write",
     kind: "command",
@@ -64,12 +62,12 @@ it("follows replicas from an earlier release through an upgrade, beyond max_payl
   await Promise.all(earlier.map((connection) => connection.close()))
   await expect.poll(() => client.isConnected).toBe(false)
   const long = "x".repeat(50_000)
-  await Promise.all(["r1", "r2"].map((replica) => start(replica, noteClass(2, long), "current")))
+  await Promise.all(["r1", "r2"].map((replica) => start(replica, noteClass(2, long))))
   await expect.poll(() => client.api.classes[0]?.version).toBe(2)
-  // A replica that starts between the reader's two requests gives only its contract, until the next refresh.
-  await expect
-    .poll(async () => (await client.methodOf("Note", "write")).parameters?.[0]?.schema)
-    .toEqual({ type: "string", description: long })
+  expect((await client.methodOf("Note", "write")).parameters[0]?.schema).toEqual({
+    type: "string",
+    description: long,
+  })
 })
 
 it("makes only the call with a token from a site that is cut off wait, and serves it once the sites join", async () => {

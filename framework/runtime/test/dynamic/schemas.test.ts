@@ -254,13 +254,6 @@ describe("a method without schemas", () => {
   ])("refuses the arguments %j", async (body: Json | undefined, message) => {
     await expect(argumentsFromJson(pay, body)).rejects.toThrow(`Plain/pay: ${message}`)
   })
-
-  it("of an earlier release takes an array, or numbered names", async () => {
-    const { parameters: _, ...old } = pay
-    expect(await argumentsFromJson(old, [{ $bigint: "1" }])).toEqual([1n])
-    expect(await argumentsFromJson(old, { arg1: 2, arg0: 1 })).toEqual([1, 2])
-    await expect(argumentsFromJson(old, { amount: 1 })).rejects.toThrow("use arg0")
-  })
 })
 
 it.each([

@@ -30,7 +30,7 @@ export function callOperationsOf(method: ApiMethod, scope: Scope): Json {
   const { actorClass, names, schemas, runs, jsonParameters } = scope
   const tag = names.ofClass(actorClass.name)
   const id = names.newOperation(tag, method.name)
-  const parameters = method.parameters?.map((one) => ({ ...one, schema: schemas.embed(id, one.schema) }))
+  const parameters = method.parameters.map((one) => ({ ...one, schema: schemas.embed(id, one.schema) }))
   const { workflow, request } = method
   const results = workflow
     ? runs?.startResponsesOf(id, workflow.result)
@@ -49,15 +49,15 @@ export function callOperationsOf(method: ApiMethod, scope: Scope): Json {
     summary: `${actorClass.name}: ${method.name}`,
     description: `${workflow ? "Starts a run of a workflow" : `A ${method.kind}`}.${allowed}`,
     parameters: [...shared, ...chosenHeadersOf(method)],
-    ...(parameters?.length !== 0 && {
+    ...(parameters.length > 0 && {
       requestBody: request ? WHOLE_BODIES[request.body] : requestBodyOf(id, parameters, schemas),
     }),
     responses: { ...results, ...problemResponsesOf(413, 415) },
   }
   if (method.kind === "command") return { post }
   const { requestBody: _, ...common } = post
-  const query = (method.parameters ?? []).map((one, i) =>
-    queryParameterOf(one, parameters?.[i]?.schema ?? {}, jsonParameters),
+  const query = method.parameters.map((one, i) =>
+    queryParameterOf(one, parameters[i]?.schema ?? {}, jsonParameters),
   )
   return {
     get: {
@@ -161,17 +161,8 @@ function resultResponsesOf(id: string, { result }: ApiMethod, schemas: Schemas):
   }
 }
 
-/**
- * The body names the arguments, or lists them in order. Replicas of earlier versions of Lockstep describe no
- * parameters.
- */
-function requestBodyOf(
-  id: string,
-  parameters: ReadonlyArray<ApiParameter> | undefined,
-  schemas: Schemas,
-): Json {
-  if (parameters === undefined)
-    return { content: { "application/json": { schema: { type: "array", items: {} } } } }
+/** The body names the arguments, or lists them in order. */
+function requestBodyOf(id: string, parameters: ReadonlyArray<ApiParameter>, schemas: Schemas): Json {
   const required = parameters.filter(({ isOptional }) => !isOptional).map(({ name }) => name)
   const named = schemas.add(`${id} arguments`, {
     type: "object",
