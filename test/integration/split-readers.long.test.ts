@@ -93,11 +93,14 @@ it.for([
   const listing = client.keys(Meter)[Symbol.asyncIterator]()
   const firstKey = await listing.next()
   const pages = [await dynamic.keys("Meter", { limit: 3 })]
-  // Lockstep 0.1.0 reads the start of a new cursor, and writes only that.
-  const [, start = ""] =
-    /^(0:\d+:k\d+)\W/.exec(Buffer.from(pages[0]?.cursor ?? "", "base64url").toString()) ?? []
-  const cursorOfFirstRelease = Buffer.from(start).toString("base64url")
-  expect((await dynamic.keys("Meter", { cursor: cursorOfFirstRelease })).keys).toHaveLength(13)
+  // Callers may have stored the cursors of Lockstep 0.1.0, and those of 0.2.0 and 0.3.0.
+  const position = Buffer.from(pages[0]?.cursor ?? "", "base64url").toString()
+  const start = `0:${JSON.parse(position)[0][3]}`
+  const [cursorOfFirstRelease, prefixed] = [start, `${start}\0${position}`].map((text) =>
+    Buffer.from(text).toString("base64url"),
+  )
+  for (const stored of [cursorOfFirstRelease, prefixed])
+    expect((await dynamic.keys("Meter", { cursor: stored })).keys).toHaveLength(13)
   for (const partitions of [2, 4]) {
     await Promise.all([splitGroup({ ...as("operator"), partitions, deadlineMs: 10_000 }), addToAll()])
     await addToAll()

@@ -35,14 +35,14 @@ describe("a contract module", () => {
     )
   })
 
-  it("types a value, and shows that adding `values` or removing a name breaks callers", () => {
+  it("types a value, and shows that removing a name breaks callers", () => {
     const [plain, valued] = [
       classOf("A"),
       { ...classOf("A", [{ ...method, result: { "x-value": "D" } }]), values: ["D"] },
     ]
     const text = moduleOf([classOf("B"), valued], "main")
     expect(text).toContain("Promise<lockstep.OpaqueValue>")
-    expect(valueChangesOf(moduleOf([plain], "main"), [valued]).join()).toContain("A now has `values`")
+    expect(valueChangesOf(moduleOf([plain], "main"), [valued])).toEqual([])
     for (const earlier of [text, JSON.stringify({ classes: [valued] })]) {
       expect(valueChangesOf(earlier, [plain]).join()).toContain("no longer has the value class D")
       expect(valueChangesOf(earlier, [classOf("B"), { ...valued, values: ["D", "E"] }])).toEqual([])

@@ -13,7 +13,7 @@ export async function answerUnderSecret(
   { request, socket, secret }: { readonly request: Request; readonly socket: Ports; readonly secret: string },
 ): Promise<Response> {
   const url = new URL(request.url)
-  // Programs that were written for earlier versions know only the port.
+  // The user's own programs may read the overview without the secret.
   if (url.pathname === "/status.json" && (await isOwnUser(socket))) return routes(request)
   const [, given = "", ...rest] = url.pathname.split("/")
   if (hash("sha256", given) !== hash("sha256", secret))

@@ -163,7 +163,7 @@ export interface GatewayServer extends AsyncDisposable {
 
 const OPTIONS = "connect callers authorize origins webhooks basePath limits onError host port tls behindProxy"
 
-/** Only warns, because earlier versions accepted any option. */
+/** Warns of options that have no effect, such as a misspelt one. */
 export function warnOfUnknownOptions(options: GatewayOptions): void {
   warnOfUnknownNames(options, OPTIONS)
   if (Array.isArray(options.callers))

@@ -1,7 +1,7 @@
 import { GroupName } from "@lockstep/core"
 import { type Connection, openConnection, writeBackupTime } from "@lockstep/nats"
 import { warningOfErased } from "@lockstep/operator/earlier"
-import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
+import { errorMessageOf } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
 import { announceDeployment } from "../deployment/address.ts"
 import { retryWhileUnavailable } from "../deployment/deployment.ts"
@@ -45,12 +45,6 @@ export async function backUp(
     await pause.end()
   }
   await recordBackup(connection, (await destination.finish()).groups)
-  if (pause.mayRemain)
-    throw new Failure(
-      "unfinished",
-      "the backup is complete, but channels may still be paused.",
-      "lockstep channels resume",
-    )
 }
 
 async function* recordsOf(

@@ -33,8 +33,6 @@ const ANSWER_GRACE_MS = 200
 interface PausedPartition {
   readonly access: GroupAccess
   readonly partition: Partition
-  /** False if its replicas run a version of Lockstep that has only the operator's pause. */
-  readonly isLeased: boolean
 }
 
 /**
@@ -44,8 +42,6 @@ interface PausedPartition {
 export class ChannelPause {
   /** The groups that have an outbox. Known once `begin()` has resolved. */
   readonly messagingGroups = new Set<string>()
-  /** True after `end()` if a group has not confirmed the end of a pause that does not expire. */
-  mayRemain = false
   readonly #groups: ReadonlyArray<GroupAccess>
   readonly #owner = `backup ${randomBytes(4).toString("hex")} (process ${process.pid} on ${hostname().slice(0, 64)})`
   readonly #paused: Array<PausedPartition> = []
@@ -109,11 +105,9 @@ export class ChannelPause {
         `The channels of group ${access.group} are paused already, and stay so. To resume them: lockstep channels resume`,
       )
     const lease = { _tag: "Lease", owner: this.#owner, durationMs: LEASE_MS } as const
-    await change(access, ({ partition, settings, reports }) => {
-      const isLeased = reports.every(({ rescuesRuns }) => rescuesRuns === true) // both came with execution rules 4
-      if (!isLeased && settings.isPaused) return undefined
-      this.#paused.push({ access, partition, isLeased })
-      return isLeased ? lease : { _tag: "Pause", isPaused: true }
+    await change(access, ({ partition }) => {
+      this.#paused.push({ access, partition })
+      return lease
     })
     void this.#renew(access, lease)
     this.#cursors.set(access, await this.#readCursors(access))
@@ -146,21 +140,17 @@ export class ChannelPause {
     const warnings = new Map<string, string>()
     const release = { _tag: "Lease", owner: this.#owner, durationMs: 0 } as const
     await Promise.all(
-      this.#paused.map(({ access, partition, isLeased }) =>
-        change(access, isLeased ? release : { _tag: "Pause", isPaused: false }, partition).catch(
-          (cause: unknown) => {
-            this.mayRemain ||= !isLeased
-            const remedy = isLeased
-              ? `The pause expires within ${LEASE_MS / 1000} s.`
-              : "Once it runs again: lockstep channels resume"
-            warnings.set(access.group, `${problemOf(cause)}. ${remedy}`)
-          },
+      this.#paused.map(({ access, partition }) =>
+        change(access, release, partition).catch((cause: unknown) =>
+          warnings.set(access.group, problemOf(cause)),
         ),
       ),
     )
     for (const signal of SIGNALS) process.off(signal, this.#interrupt)
     for (const [group, warning] of warnings)
-      printStderr(`Warning: messages to group ${group} may still be paused: ${warning}`)
+      printStderr(
+        `Warning: messages to group ${group} may still be paused: ${warning}. The pause expires within ${LEASE_MS / 1000} s.`,
+      )
     if (this.#interruption !== undefined) process.kill(process.pid, this.#interruption)
   }
 

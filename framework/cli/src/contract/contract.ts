@@ -59,8 +59,6 @@ export function valueChangesOf(earlier: string, classes: ReadonlyArray<ApiClass>
   return classesOfContract(earlier).flatMap(({ name, values }) => {
     const next = classes.find((one) => one.name === name)
     if (next === undefined) return []
-    if (values === undefined && next.values !== undefined)
-      return `${name} now has \`values\`, so Lockstep 0.2.0 cannot read its events, or the messages to it. Upgrade its subscribers and linked groups first`
     return (values ?? [])
       .filter((value) => next.values?.includes(value) !== true)
       .map(

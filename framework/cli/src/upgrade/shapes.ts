@@ -54,15 +54,6 @@ export async function checkClassChanges(
     printStderr(
       "Skipping the check that the new classes can read existing actor state, because no running replica reports the fields of its classes. To run the check, pass --old with the actors module that the replicas run now.",
     )
-  for (const { type, values, messaging } of classes.actors.map(defineActor))
-    if (
-      messaging &&
-      values.isDeclared &&
-      running.flat().some((one) => one.type === type && one.values === undefined)
-    )
-      printStderr(
-        `${label}${type} gains \`values\`, so the readers of its events and messages need Lockstep 0.3.0.`,
-      )
   try {
     for (const shapes of running) checkClassShapes(classes.actors.map(defineActor), shapes)
     await checkClassSet(group, project)

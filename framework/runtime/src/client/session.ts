@@ -112,10 +112,7 @@ export class CallSession {
 /** A part whose group was deleted is never taken. The limit keeps such parts from piling up. */
 const INHERITED_GROUPS_MAX = 64
 
-/**
- * Combines the tokens of several groups. A single token stays as it is, so that earlier versions of Lockstep
- * read it.
- */
+/** Combines the tokens of several groups. A single token stays as it is. */
 export function joinSessions(tokens: ReadonlyArray<string>): string {
   const parts = tokens.filter((token) => token !== "")
   if (parts.length <= 1) return parts[0] ?? ""

@@ -64,10 +64,8 @@ export async function readKeyPage(
   return { keys }
 }
 
-/** Lockstep 0.1.0 reads `<partition>:<at>`. It takes the rest for the end of a key, which sorts just after the last. */
 function cursorOf(position: ListingPosition): string {
-  const { partition = 0, at = "" } = position.request ?? {}
-  return Buffer.from(`${partition}:${at || "0:"}\0${position.format()}`).toString("base64url")
+  return Buffer.from(position.format()).toString("base64url")
 }
 
 /** Returns undefined unless the cursor fits the group. A log that it names may belong to a cancelled split. */
@@ -83,6 +81,7 @@ async function positionOf(
     const page = await requestKeys(client, listed, { partition: Partition(0), partitions: 0, at: "" })
     return "keys" in page ? undefined : page.partitions
   }
+  // In a cursor of Lockstep 0.2.0 or 0.3.0, a prefix and a zero byte precede the position.
   const position = ListingPosition.parse(text.slice(text.lastIndexOf("\0") + 1))
   if (position !== undefined)
     return position.fits(client.partitions) || position.fits((await splitCount()) ?? 1) ? position : undefined

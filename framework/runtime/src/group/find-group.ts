@@ -116,8 +116,7 @@ export function serveGroupDescriptor(
 
 /**
  * Tells clients that look up the default group about another group of the same replica. While the log is
- * unavailable, they cannot list the groups, and the default group may be down. Earlier versions of Lockstep ignore the
- * reply, because it is no descriptor.
+ * unavailable, they cannot list the groups, and the default group may be down.
  */
 export function announceGroup(
   connection: Connection,

@@ -28,10 +28,6 @@ export interface DissentNotice {
 export const NOTICE_BYTES_MAX = 16 * 1024
 const NOTICES_PER_SECOND = 2
 
-/**
- * The permissions of every version of Lockstep allow this subject, and earlier versions of Lockstep do not
- * subscribe to it.
- */
 export function dissentNoticeSubject(group: GroupName, partition: Partition): string {
   return `dissent.${group}.evidence-${partition}`
 }

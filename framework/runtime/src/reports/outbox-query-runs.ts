@@ -24,7 +24,6 @@ export interface RunFilter {
   readonly type?: string | undefined
   readonly key?: string | undefined
   readonly workflow?: string | undefined
-  /** Earlier versions ignore this field. */
   readonly tokens?: ReadonlyArray<string> | undefined
   /** Asks for the fields that a replay needs too. */
   readonly withHistory?: boolean
@@ -52,7 +51,7 @@ export interface RunSummary extends RunCursor {
   readonly callerName?: string | undefined
   readonly args?: string
   readonly history?: string
-  /** The inputs that a suspended run keeps, likewise. Absent before 0.2.0, and if there are none. */
+  /** The inputs that a suspended run keeps, likewise. Absent if there are none. */
   readonly pending?: string
 }
 

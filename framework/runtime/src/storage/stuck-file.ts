@@ -27,7 +27,7 @@ export interface StuckFacts {
 }
 
 const FORMAT = 1
-/** An abstention is stored as the record of another build, which Lockstep 0.2.0 withdraws before it executes the entry. */
+/** An abstention is stored as the record of a build with this name. */
 const ABSTENTION = {
   build: "(abstention)",
   type: "",
@@ -61,8 +61,7 @@ export class StuckFile {
     const facts = { ...this.#facts, ...changes }
     const { abstention, ...rest } = facts
     const records = [...facts.records, ...(abstention ? [{ ...ABSTENTION, ...abstention }] : [])]
-    // Lockstep 0.2.0 ignores a file without `quarantine`. Its items belong to that version's builds, and are never read.
-    const stored = { format: FORMAT, logId: this.#logId, ...rest, records, quarantine: [] }
+    const stored = { format: FORMAT, logId: this.#logId, ...rest, records }
     replaceFileAtomically(this.#file, `${JSON.stringify(stored, null, 2)}\n`)
     this.#facts = facts
   }

@@ -74,7 +74,6 @@ export class CheckpointTransfers {
   #send(to: ReplicaId, message: CheckpointTransferMessage): void {
     const { group, partition, replica } = this.#of
     const subject = checkpointTransferSubject(group, partition, to, replica)
-    // Earlier versions of Lockstep do not reassemble on this subject, so only what the server would refuse is split.
     for (const part of this.#fragmenter.split(
       encodeCheckpointTransferMessage(message),
       this.#connection.payloadBytesMax,

@@ -47,7 +47,7 @@ it.each(["", "null", '{"format":1,"methods":[{}],"lifts":{}}'])("ignores the dam
   expect(start().activeAt(0)).toEqual([])
 })
 
-it("reads the watchdog's file of 0.2.0, and writes one that 0.2.0 reads", () => {
+it("reads the watchdog's file of 0.2.0", () => {
   const { dataDir } = disk()
   const file = join(dataDir, "main-0-r0.stuck.json")
   const conditions = { build: "old", cpuMsMax: 5000, heapBytesMax: 1, stack: "" }
@@ -55,7 +55,7 @@ it("reads the watchdog's file of 0.2.0, and writes one that 0.2.0 reads", () => 
   const quarantine = [{ ...CALL, ...conditions, strikes: 1, untilMs: 1 }]
   writeFileSync(file, JSON.stringify({ format: 1, logId: "log", records, skipped: [], quarantine }))
   new StuckFile(dataDir, PLACE).change({ provenFrom: 4 })
-  expect(JSON.parse(readFileSync(file, "utf8"))).toMatchObject({ format: 1, records, quarantine: [] })
+  expect(JSON.parse(readFileSync(file, "utf8"))).toMatchObject({ format: 1, records })
 })
 
 it("keeps the incarnations that a proof accounts for", () => {
@@ -65,7 +65,7 @@ it("keeps the incarnations that a proof accounts for", () => {
   expect(new StuckFile(dataDir, PLACE).facts).toMatchObject(proof)
 })
 
-it("keeps an abstention, as a record that binds 0.2.0 too", () => {
+it("keeps an abstention, as a record that 0.3.0 reads too", () => {
   const { dataDir } = disk()
   const stored = () => JSON.parse(readFileSync(join(dataDir, "main-0-r0.stuck.json"), "utf8")).records
   new StuckFile(dataDir, PLACE).change({ abstention: { seq: 7, index: 1 } })
