@@ -194,6 +194,8 @@ function reportOf(last: number, changes: Partial<MessagingReport> = {}): Messagi
     executed: 0,
     stalledChannels: 0,
     omittedChannels: 0,
+    openRuns: 0,
+    suspendedRuns: 0,
   }
   const outbound = [{ to: BANK, trimmed: at(1), last: at(last), isStalled: false }]
   return {
@@ -201,6 +203,8 @@ function reportOf(last: number, changes: Partial<MessagingReport> = {}): Messagi
     position: 0,
     committed: 0,
     classBacklogBytes: {},
+    acceptsWorkflows: false,
+    rescuesRuns: true,
     ...counts,
     outbound,
     inbound: [],

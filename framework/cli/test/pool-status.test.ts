@@ -27,6 +27,8 @@ function surveyOf({
       replica: name,
       build: "b",
       live: true,
+      slow: [],
+      salvages: [],
       clockMs: 1000 * seconds,
       mode: { kind: "state-machine", decides: "votes", quorum: 2, usesLog: true },
       usage: { cpuMs: 250 * seconds, memoryBytes: 2 ** 27 },

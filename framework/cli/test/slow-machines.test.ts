@@ -17,6 +17,7 @@ function overviewOf(...findings: ReadonlyArray<ReadonlyArray<SlowPart>>): GroupO
     mode: { kind: "state-machine", decides: "votes", quorum: 2 },
     partitions: [],
     slow,
+    salvages: [],
   }))
   const copies = ["n0", "n1"].map((server) => ({
     server,

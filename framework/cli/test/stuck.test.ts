@@ -25,6 +25,8 @@ function groupOf(...changes: ReadonlyArray<object>): GroupOverview {
     replica: `r${index}`,
     build: "b1",
     live: true,
+    slow: [],
+    salvages: [],
     mode: { kind: MODE.kind, decides: "votes", quorum: MODE.quorum, usesLog: true },
     partitions: [{ ...usual, ...change }],
   }))

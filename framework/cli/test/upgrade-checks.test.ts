@@ -153,9 +153,9 @@ it("a transaction is refused if its scope does not fit the running group, whatev
     book(): void {}
   }
   const [project, group] = [[Till, Order, Teller], await upgradeTo(Till, Order, Teller)]
-  await checkClassChanges(group, { old: undefined, project })
+  await checkClassChanges(group, project)
   const before = { ...group.before, rosters: [...group.before.rosters, ...group.before.rosters] }
-  await expect(checkClassChanges({ ...group, before }, { old: undefined, project })).rejects.toThrow(
+  await expect(checkClassChanges({ ...group, before }, project)).rejects.toThrow(
     'this build has Teller.book, but a "group" transaction needs a group with one partition, and this one has 2. Nothing was changed.',
   )
 })

@@ -79,9 +79,23 @@ describe("the span receiver", () => {
 })
 
 describe("a group's series", () => {
-  const idle = { calls: 0, isSampled: false, failed: 0, latencies: [] }
-  const busy = { second: 1, calls: 1000, isSampled: true, failed: 1, latencies: [[1, 10]] } as const
-  const slow = { second: 1, calls: 20, isSampled: false, failed: 0, latencies: [[50, 20]] } as const
+  const idle = { calls: 0, partitions: [], isSampled: false, failed: 0, latencies: [] }
+  const busy = {
+    second: 1,
+    calls: 1000,
+    partitions: [[0, 1000]],
+    isSampled: true,
+    failed: 1,
+    latencies: [[1, 10]],
+  } as const
+  const slow = {
+    second: 1,
+    calls: 20,
+    partitions: [[0, 20]],
+    isSampled: false,
+    failed: 0,
+    latencies: [[50, 20]],
+  } as const
 
   it("counts each partition once in a pool of state machine replicas", () => {
     const activity = new GroupActivity("main")

@@ -85,7 +85,7 @@ const runReplica = Effect.fnUntraced(function* (config: ReplicaConfig, actors: R
   yield* Effect.addFinalizer(() => Effect.sync(() => state.stopping()))
   const groups = replica.groups
     .map((one) => one.report())
-    .map(({ group, mode, shapes = [] }) => ({
+    .map(({ group, mode, shapes }) => ({
       group,
       mode: mode.kind,
       classes: shapes.map(({ type }) => type),

@@ -1,6 +1,6 @@
 import { type ActorClass, defineActor } from "@lockstep/actor"
 import type { Connection } from "@lockstep/nats"
-import { describeClassData, isClassShapeArray, removalRefusalOf, takeClassCensus } from "@lockstep/runtime"
+import { describeClassData, removalRefusalOf, takeClassCensus } from "@lockstep/runtime"
 import type { Deployment } from "../deployment/deployment.ts"
 import { findUnlistedGroups, type UnlistedGroup as RunningGroup } from "../deployment/live-groups.ts"
 import type { Project } from "../project/project.ts"
@@ -96,5 +96,5 @@ async function warnOfMovesFrom(
 }
 
 function classesOf({ shapes }: RunningGroup["replicas"][number]): ReadonlyArray<string> {
-  return isClassShapeArray(shapes) ? shapes.map(({ type }) => type) : []
+  return shapes.map(({ type }) => type)
 }

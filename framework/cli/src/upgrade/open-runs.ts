@@ -31,7 +31,7 @@ export const LISTED_RUNS_MAX = 5
 export async function replayOpenRuns(group: GroupUpgrade, accept: ReadonlyArray<string>): Promise<void> {
   const { label, before } = group
   const reports = before.replicas.flatMap(({ partitions }) => partitions)
-  if (reports.every(({ messaging }) => messaging?.openRuns === undefined)) return
+  if (reports.every(({ messaging }) => messaging === undefined)) return
   const { count, mismatches } = await replayAll(group).catch((cause: unknown) => {
     if (cause instanceof TrialOverrun) throw stuckRefusal(label, cause)
     throw refusal(

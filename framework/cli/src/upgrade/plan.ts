@@ -11,7 +11,6 @@ import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import {
   type CandidateBuild,
   candidateBuildOf,
-  isClassShapeArray,
   type ReplicaReport,
   type TrialOverrun,
 } from "@lockstep/runtime"
@@ -98,8 +97,8 @@ export function previousReleaseOf(groups: ReadonlyArray<GroupUpgrade>): string |
 
 /** Returns the classes that a running replica hosts in the group, and that the new build does not. */
 export function leavingClassesOf({ before, candidate }: GroupUpgrade): ReadonlySet<string> {
-  const shapes = before.replicas.map((report) => report.shapes).filter(isClassShapeArray)
-  return new Set(shapes.flat().flatMap(({ type }) => (candidate.build.classes.has(type) ? [] : type)))
+  const shapes = before.replicas.flatMap((report) => report.shapes)
+  return new Set(shapes.flatMap(({ type }) => (candidate.build.classes.has(type) ? [] : type)))
 }
 
 /** Returns the classes of the new build, which `project` holds, and those that only the running build has. */

@@ -1,6 +1,6 @@
 import { resolve } from "node:path"
-import { type ActorClass, defineActor } from "@lockstep/actor"
-import { type CandidateBuild, candidateBuildOf, isClassShapeArray, possibleBuildsOf } from "@lockstep/runtime"
+import { defineActor } from "@lockstep/actor"
+import { type CandidateBuild, candidateBuildOf, possibleBuildsOf } from "@lockstep/runtime"
 import { activeBuildIdsOf } from "../deployment/readiness.ts"
 import { findRelease } from "../bundle/release.ts"
 import { loadClasses } from "../project/classes.ts"
@@ -37,11 +37,8 @@ async function loadBuild({ deployment, before }: GroupUpgrade, module: string): 
   const { actors } = await loadClasses({ ...deployment.manifest, actors: module, placeOf: () => "--old" })
   const executing = activeBuildIdsOf(before)
   const { shapes } = before.replicas.find(({ build }) => executing.has(build)) ?? {}
-  // a replica that reports no classes hosts only one group
-  const isHosted = (actorClass: ActorClass): boolean =>
-    !isClassShapeArray(shapes) || shapes.some(({ type }) => type === defineActor(actorClass).type)
-  const hosted = actors.filter(isHosted)
-  // The replicas may run an earlier version of Lockstep, whose execution rules are part of their build.
+  const hosted = actors.filter((one) => shapes?.some(({ type }) => type === defineActor(one).type) ?? true)
+  // The replicas may run the previous version of Lockstep, whose execution rules are part of their build.
   const build = (await possibleBuildsOf(hosted)).find(({ digest }) => executing.has(digest.slice(0, 8)))
   return build === undefined ? candidateBuildOf(hosted) : { actors: hosted, build }
 }

@@ -1,4 +1,3 @@
-import { resolve } from "node:path"
 import {
   type ActorClass,
   type ActorDefinition,
@@ -8,33 +7,21 @@ import {
   WrongBuild,
 } from "@lockstep/actor"
 import { Failure } from "@lockstep/operator/text"
-import {
-  isClassShapeArray,
-  checkClassShapes,
-  checkReturningClass,
-  classShapeOf,
-  removalRefusalOf,
-  takeClassCensus,
-} from "@lockstep/runtime"
+import { checkClassShapes, checkReturningClass, removalRefusalOf, takeClassCensus } from "@lockstep/runtime"
 import { activeBuildIdsOf } from "../deployment/readiness.ts"
-import { loadClasses } from "../project/classes.ts"
 import { hasMessaging } from "../manifest/links.ts"
-import { printStderr } from "../subcommand.ts"
 import { type GroupUpgrade, leavingClassesOf, refusal } from "./plan.ts"
 
 /**
- * Throws a `Failure` if the new actor classes would misread or strand existing data. Compares the new
- * classes with the class descriptions that the running replicas report. Replicas of older versions of Lockstep
- * report no descriptions. In that case, this function loads the running classes from the module at path
- * `old`. If `old` is also undefined, prints a notice and skips the check. `project` holds the new classes of
- * all groups.
+ * Throws a `Failure` if the new actor classes would misread or strand existing data. Compares them with the fields that
+ * the running replicas report. `project` holds the new classes of all groups.
  */
 export async function checkClassChanges(
   group: GroupUpgrade,
-  { old, project }: { readonly old: string | undefined; readonly project: ReadonlyArray<ActorClass> },
+  project: ReadonlyArray<ActorClass>,
 ): Promise<void> {
   const {
-    deployment: { manifest, classes },
+    deployment: { classes },
     before: survey,
     label,
   } = group
@@ -45,17 +32,8 @@ export async function checkClassChanges(
       `${label}this build has ${unfit.actorClass}.${unfit.member}, but ${unfit.problem}, and this one has ${partitions}`,
       unfit.remedy,
     )
-  const running = survey.replicas.map(({ shapes }) => shapes).filter(isClassShapeArray)
-  if (running.length === 0 && old !== undefined) {
-    const { actors } = await loadClasses({ ...manifest, actors: resolve(old), placeOf: () => "--old" })
-    running.push(actors.map(defineActor).map(classShapeOf))
-  }
-  if (running.length === 0)
-    printStderr(
-      "Skipping the check that the new classes can read existing actor state, because no running replica reports the fields of its classes. To run the check, pass --old with the actors module that the replicas run now.",
-    )
   try {
-    for (const shapes of running) checkClassShapes(classes.actors.map(defineActor), shapes)
+    for (const { shapes } of survey.replicas) checkClassShapes(classes.actors.map(defineActor), shapes)
     await checkClassSet(group, project)
   } catch (cause) {
     if (!(cause instanceof WrongBuild)) throw cause
@@ -89,9 +67,7 @@ async function checkClassSet(group: GroupUpgrade, project: ReadonlyArray<ActorCl
     leaving.push(OUTBOX_CLASS.type)
   }
   const isAdded = ({ type }: ActorDefinition): boolean =>
-    before.replicas.some(
-      ({ shapes }) => isClassShapeArray(shapes) && !shapes.some((one) => one.type === type),
-    )
+    before.replicas.some(({ shapes }) => !shapes.some((one) => one.type === type))
   const added = definitions.filter(isAdded)
   if (leaving.length === 0 && added.length === 0) return
   const census = await takeClassCensus(

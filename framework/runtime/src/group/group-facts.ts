@@ -81,7 +81,7 @@ export async function readReportedFacts(connection: Connection, group: string): 
   const reports = await ask(STATUS, { connection, group }, undefined, {
     timeoutMs: REPORTS_TIMEOUT_MS,
     resendMs: REPORTS_TIMEOUT_MS / 2,
-    validate: ({ mode, shapes = [] }) => ({
+    validate: ({ mode, shapes }) => ({
       kind: String(mode.kind),
       classes: shapes.map(({ type }) => String(type)),
     }),

@@ -2,7 +2,7 @@
 export interface ActivityQuery {
   /** The `clockMs` of each replica's previous report. The replica leaves out what that report has covered. */
   readonly activity: Readonly<Record<string, number>>
-  /** Asks only for `actors`, and starts no recording of calls. Ignored before 0.2.0. */
+  /** Asks only for `actors`, and starts no recording of calls. */
   readonly onlyActors?: boolean
 }
 
@@ -15,8 +15,8 @@ export interface ActivityReport {
   readonly isWithheld: boolean
   readonly calls: ReadonlyArray<ExecutedCall>
   readonly errors: ReadonlyArray<ThrownError>
-  /** The replica's busiest actors. Absent before 0.2.0. */
-  readonly actors?: ReadonlyArray<BusyActor> | undefined
+  /** The replica's busiest actors. */
+  readonly actors: ReadonlyArray<BusyActor>
   /** A later report replaces a second that has changed. */
   readonly seconds: ReadonlyArray<ActivitySecond>
 }
@@ -65,8 +65,8 @@ export interface ActivitySecond {
   /** Seconds since the Unix epoch. */
   readonly second: number
   readonly calls: number
-  /** Divides `calls` among the partitions. Absent before 0.2.0. */
-  readonly partitions?: ReadonlyArray<readonly [partition: number, calls: number]> | undefined
+  /** Divides `calls` among the partitions. */
+  readonly partitions: ReadonlyArray<readonly [partition: number, calls: number]>
   /** False if the sample holds every call. */
   readonly isSampled: boolean
   readonly failed: number

@@ -4,7 +4,7 @@ import type { ChannelPosition, MessagingView, PartitionAddress } from "@lockstep
 export interface MessagingReport {
   /** The part of the outbox that only operators change. */
   readonly settings: MessagingView["outbox"]["settings"] & {
-    /** The pauses of backups. Absent if there are none, so that the settings equal those of earlier versions. */
+    /** The pauses of backups. Absent if there are none. */
     readonly leases?: MessagingView["outbox"]["leases"] | undefined
   }
   /** The log position, or the number of the primary's record, that this report reflects. */
@@ -21,14 +21,14 @@ export interface MessagingReport {
   readonly timers: number
   /** The number of dead letters. */
   readonly deadLetters: number
-  /** Whether the partition accepts the calls of workflows. Absent before 0.1.0. */
-  readonly acceptsWorkflows?: boolean
-  /** Whether the rules of the active build take an operator's actions on runs. Absent before 0.2.0. */
-  readonly rescuesRuns?: boolean
-  /** The number of workflow runs that have not ended. Absent before 0.1.0. */
-  readonly openRuns?: number
-  /** The number of open runs that are suspended. Absent before 0.1.0. */
-  readonly suspendedRuns?: number
+  /** Whether the partition accepts the calls of workflows. */
+  readonly acceptsWorkflows: boolean
+  /** Whether the rules of the active build take an operator's actions on runs. Only Lockstep 0.3.0 reads this. */
+  readonly rescuesRuns: boolean
+  /** The number of workflow runs that have not ended. */
+  readonly openRuns: number
+  /** The number of open runs that are suspended. */
+  readonly suspendedRuns: number
   /** The number of messages and timers that the replica has executed since it started. */
   readonly executed: number
   /** The number of channels on which this partition sends, and that have stalled. */

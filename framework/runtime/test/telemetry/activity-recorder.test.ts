@@ -55,7 +55,7 @@ it("finds a busy actor wherever its calls are in a batch, names none by chance, 
   const recorder = new ActivityRecorder({ isAlwaysWatched: true, isShared: false })
   for (let i = 0; i < 1_000_000; i++) recorder.actors.count(3, "T", i % 100 >= 60 ? "hot" : `k${i}`)
   vi.advanceTimersByTime(2000)
-  const { actors = [] } = recorder.report(0)
+  const { actors } = recorder.report(0)
   expect(actors).toMatchObject([{ partition: 3, type: "T", key: "hot" }])
   expect(Math.abs((actors[0]?.callsPerSecond ?? 0) - 200_000)).toBeLessThan(90_000) // six standard deviations
   for (let i = 0; i < 2; i++) {

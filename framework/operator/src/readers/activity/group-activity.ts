@@ -26,7 +26,7 @@ export class GroupActivity {
 
   add(
     replica: string,
-    { isShared, calls, errors, seconds }: Omit<ActivityReport, "clockMs" | "isWithheld">,
+    { isShared, calls, errors, seconds }: Omit<ActivityReport, "clockMs" | "isWithheld" | "actors">,
   ): void {
     const { group } = this
     this.#isShared = isShared
@@ -103,7 +103,7 @@ export function newestFirstOf<Item extends { readonly timeMs: number }>(
 
 function pointOf(second: number, replicas: ReadonlyArray<ActivitySecond>, isShared: boolean): SeriesPoint {
   const counts = replicas.map(({ calls }) => calls)
-  const callsPerSecond = isShared ? Math.max(...counts, distinctCallsOf(replicas)) : sumOf(counts)
+  const callsPerSecond = isShared ? distinctCallsOf(replicas) : sumOf(counts)
   // A sampled call stands for the calls that its replica has left out.
   const weighted = replicas.map(({ calls, failed, latencies, isSampled }) => {
     const weight = isSampled ? calls / Math.max(1, sumOf(latencies.map(([, count]) => count))) : 1
@@ -126,7 +126,7 @@ function pointOf(second: number, replicas: ReadonlyArray<ActivitySecond>, isShar
 /** Counts each partition's calls once, however many replicas have executed them. */
 function distinctCallsOf(replicas: ReadonlyArray<ActivitySecond>): number {
   const most = new Map<number, number>()
-  for (const [partition, calls] of replicas.flatMap(({ partitions = [] }) => partitions))
+  for (const [partition, calls] of replicas.flatMap(({ partitions }) => partitions))
     most.set(partition, Math.max(calls, most.get(partition) ?? 0))
   return sumOf([...most.values()])
 }

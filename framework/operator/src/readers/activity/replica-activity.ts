@@ -142,7 +142,7 @@ export class ActivityPoller {
       this.activity.add(replica, report)
       this.#isWithheld = report.isWithheld
     }
-    this.activity.setActors([...reports.values()].flatMap(({ actors = [] }) => actors))
+    this.activity.setActors([...reports.values()].flatMap(({ actors }) => actors))
     return Object.fromEntries(mapAnswers(reports, ({ isWithheld, clockMs }) => (isWithheld ? 0 : clockMs)))
   }
 }
@@ -177,17 +177,13 @@ const ReportSchema = z.object({
   errors: z.array(z.object({ ...identity, stack: z.string() })),
   actors: z
     .array(z.object({ partition: count, type: z.string(), key: z.string(), callsPerSecond: count }))
-    .max(BUSIEST_ACTORS_MAX)
-    .optional(),
+    .max(BUSIEST_ACTORS_MAX),
   seconds: z
     .array(
       z.object({
         second: z.int().min(0).max(8e12),
         calls: count,
-        partitions: z
-          .array(z.tuple([count, count]))
-          .max(PARTITIONS_MAX)
-          .optional(),
+        partitions: z.array(z.tuple([count, count])).max(PARTITIONS_MAX),
         isSampled: z.boolean(),
         failed: count,
         latencies: z.array(z.tuple([count, count])).max(1000),

@@ -93,7 +93,7 @@ export function agreeOnOutbox(
     inbox: countOf("inbox"),
     timers: countOf("timers"),
     deadLetters: countOf("deadLetters"),
-    acceptsWorkflows: isAffirmed(reports, quorum, (report) => report.acceptsWorkflows === true),
+    acceptsWorkflows: isAffirmed(reports, quorum, (report) => report.acceptsWorkflows),
     openRuns: countOf("openRuns"),
     suspendedRuns: countOf("suspendedRuns"),
     stalledChannels: countOf("stalledChannels"),

@@ -10,7 +10,7 @@ export interface GroupLoad {
 interface ReplicaLoad {
   readonly replica: string
   readonly callsPerSecond: number
-  /** The CPU time of the replica's process, in cores. Undefined before 0.2.0. */
+  /** The CPU time of the replica's process, in cores. Undefined if it has restarted. */
   readonly cores: number | undefined
   /** The calls that this replica has executed in each partition. */
   readonly partitions: ReadonlyArray<PartitionLoad>
@@ -39,7 +39,7 @@ export function loadBetween(
       if (earlier?.caughtUp !== true || !caughtUp || executed < earlier.executed) return []
       return { partition, callsPerSecond: Math.round((1000 * (executed - earlier.executed)) / elapsedMs) }
     })
-    const cpuMs = report.usage && then.usage ? report.usage.cpuMs - then.usage.cpuMs : -1
+    const cpuMs = report.usage.cpuMs - then.usage.cpuMs
     const cores = cpuMs < 0 ? undefined : cpuMs / elapsedMs
     replicas.push({ replica: report.replica, callsPerSecond: totalRateOf(own), cores, partitions: own })
   }

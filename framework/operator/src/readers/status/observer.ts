@@ -88,7 +88,7 @@ export async function observeGroup(options: GroupStatusQueryOptions): Promise<Gr
         if (cause instanceof UnknownGroup) throw cause
         const replies = await requestReplicaReports(connection, group, expected, options.patienceMs)
         // A slow leader orders entries long after it has stopped describing its log.
-        const findings = new Map(replies.replicas.map(({ replica, slow = [] }) => [replica, slow]))
+        const findings = new Map(replies.replicas.map(({ replica, slow }) => [replica, slow]))
         const isSlow = [...agreedSlowServersOf([...findings.keys()], findings).values()].some(
           ({ part }) => part !== undefined,
         )

@@ -5,7 +5,7 @@ export function salvageNoticesOf({ replicas }: Pick<GroupStatusSnapshot, "replic
   readonly found: string
   readonly remedy: string
 }> {
-  const salvages = replicas.flatMap(({ salvages: own = [] }) => own)
+  const salvages = replicas.flatMap((report) => report.salvages)
   const byActor = new Map(salvages.map((one) => [`${one.type} ${JSON.stringify(one.key)}`, one]))
   return Array.from(byActor, ([actor, { path, reason }]) => ({
     found: `a value of ${actor} was not data, and has been salvaged: ${path} ${reason}`,

@@ -27,7 +27,7 @@ export function slownessNoticesOf(
   { replicas, rosters, logs }: Pick<GroupStatusSnapshot, "replicas" | "rosters" | "logs">,
   hostOf: (kind: "server" | "replica", name: string) => string | undefined = () => undefined,
 ): ReadonlyArray<{ readonly found: string; readonly remedy: string }> {
-  const findings = new Map(replicas.map(({ replica, slow = [] }) => [replica, slow]))
+  const findings = new Map(replicas.map(({ replica, slow }) => [replica, slow]))
   // A slow leader may keep the rosters from being read.
   const juries = rosters.length > 0 ? rosters.map(({ voters }) => voters) : [[...findings.keys()]]
   const agreed = juries.flatMap((voters) => Array.from(agreedSlowServersOf(voters, findings)))

@@ -1,6 +1,6 @@
 import { GroupName, type Roster } from "@lockstep/core"
 import { type Connection, type ConnectionOptions, describeGroup, openConnection } from "@lockstep/nats"
-import { ask, type ReplicaReport, SURVEY, TOO_OLD } from "@lockstep/runtime"
+import { ask, isClassShapeArray, type ReplicaReport, SURVEY, TOO_OLD } from "@lockstep/runtime"
 import * as z from "zod"
 import { type PoolMember } from "@lockstep/replication"
 import { MessagingReportSchema } from "../outbox/answers.ts"
@@ -136,16 +136,17 @@ const ReplicaReportSchema = z.looseObject({
   replica: z.string(),
   build: z.string(),
   release: z.string().optional(),
-  mode: z.looseObject({ kind: z.string(), quorum: z.int().positive() }),
+  mode: z.looseObject({ kind: z.string(), quorum: z.int().positive(), holders: z.int() }),
   clockMs: z.number(),
   drainMs: z.number(),
-  usage: z.object({ cpuMs: z.number(), memoryBytes: z.number() }).optional(),
+  usage: z.object({ cpuMs: z.number(), memoryBytes: z.number() }),
+  shapes: z.custom(isClassShapeArray),
+  workflows: z.record(z.string(), z.number()),
   disk: z.object({ freeBytes: z.number(), totalBytes: z.number() }).optional(),
   salvages: z
     .array(z.object({ type: z.string(), key: z.string(), path: z.string(), reason: z.string() }))
-    .optional()
     .catch([]),
-  slow: SlowPartsSchema.optional().catch([]),
+  slow: SlowPartsSchema.catch([]),
   erasedFiles: z.array(z.object({ name: z.string(), bytes: z.int() })).optional(),
   forbiddenChannels: z.array(z.string()).optional(),
   partitions: z.array(

@@ -142,7 +142,7 @@ function poolTable(overview: GroupOverview): StatusTable {
       ),
       formatCount(own?.callsPerSecond),
       formatPercent(own?.cores),
-      report?.usage ? formatBytes(report.usage.memoryBytes) : UNKNOWN_CELL,
+      report ? formatBytes(report.usage.memoryBytes) : UNKNOWN_CELL,
       formatCount(report && sumOf(report.partitions.map(({ actors }) => actors))),
       report ? { text: report.build, tone: "code" } : UNKNOWN_CELL,
       report?.disk ? formatBytes(report.disk.freeBytes) : UNKNOWN_CELL,
