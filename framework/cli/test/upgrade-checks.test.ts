@@ -78,7 +78,7 @@ beforeAll(async () => {
       candidate: await candidateBuildOf(actors),
       isPlaced: false,
       build: "",
-      release: undefined,
+      release: "",
       before,
       label: "",
     }

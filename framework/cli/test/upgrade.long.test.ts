@@ -1,7 +1,4 @@
-import { ReplicaProcess } from "lockstep/replica"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
-import { readManifest } from "../src/manifest/read.ts"
-import { replicaEnvironment } from "../src/render/replica.ts"
 import { counter, Deployed, Load } from "./deployed.ts"
 import { writeManifest } from "./supervisor.ts"
 
@@ -122,51 +119,6 @@ describe("a state-machine group", { timeout: 480_000 }, () => {
       stdout: expect.stringContaining("change the voters: add r3, remove r2\nrestart r0\nrestart r1\n"),
     })
     expect((await group.survey()).rosters).toMatchObject([{ voters: ["r0", "r1", "r3"] }])
-    expect(load.failures).toEqual([])
-  })
-
-  it("upgrades replicas that load the project's own module, with plain restarts", async () => {
-    await using caller = await group.caller()
-    await using replicas = new AsyncDisposableStack()
-    // The load ends before the replicas do. Otherwise its last calls would wait for their deadline.
-    await using load = new Load((key) => caller.add(`plain-${key}`))
-    project.write("actors.js", NEW)
-    const own = readManifest(project.path("lockstep.yaml"))
-    const processes = new Map<string, ReplicaProcess>()
-    for (const { name } of own.replicas) {
-      const [module, key] = [project.path("actors.js"), project.path(`keys/replica-${name}.key`)]
-      const paths = {
-        module,
-        key,
-        ca: project.path("ca.pem"),
-        data: project.path(`data/bank/replica-${name}`),
-      }
-      const env = replicaEnvironment(own, { name, ...paths })
-      const replica = new ReplicaProcess(
-        { servers: env["LOCKSTEP_SERVERS"] ?? "", replica: name, module },
-        env,
-      )
-      processes.set(name, replicas.use(replica))
-      await supervisor.stop(`replica-${name}`)
-      await replica.start()
-    }
-    const restart = async (replica: ReplicaProcess | undefined): Promise<void> => {
-      await replica?.stop()
-      await load.round()
-      await replica?.spawn()
-    }
-    const flags = ["--watch", "1", "--old", "running.js", "--restart", "echo plain restart {replica}"]
-    project.write("running.js", NEW)
-    using upgrade = group.upgrade(counter(), ...flags)
-    upgrade.child.stderr.on("data", (text: string) => {
-      void (
-        text.includes("plain restart") && restart(processes.get(/plain restart (r\d)/.exec(text)?.[1] ?? ""))
-      )
-    })
-    expect(await upgrade.ended).toMatchObject({
-      code: 0,
-      stdout: expect.stringMatching(/(restart r\d\n){3}bank runs/),
-    })
     expect(load.failures).toEqual([])
   })
 })

@@ -28,8 +28,8 @@ export interface GroupUpgrade {
   readonly candidate: CandidateBuild
   /** The id of the build that the group's replicas must report. */
   readonly build: string
-  /** The id of the release that they must report, if the target is a release. */
-  readonly release: string | undefined
+  /** The id of the release that they must report. */
+  readonly release: string
   /** The group's state before the upgrade changed anything. */
   readonly before: GroupStatusSnapshot
   /** Whether each partition has voters of its own. An upgrade never changes those. */
@@ -64,7 +64,7 @@ export async function planUpgrade({ groups, release }: UpgradeTarget): Promise<U
           deployment,
           candidate,
           build,
-          release: release?.id,
+          release: release.id,
           before,
           isPlaced: before.placement !== undefined,
           label,
@@ -85,7 +85,7 @@ export async function planUpgrade({ groups, release }: UpgradeTarget): Promise<U
 }
 
 export function runsTarget(report: ReplicaReport | undefined, { build, release }: GroupUpgrade): boolean {
-  return report?.build === build && (release === undefined || report.release === release)
+  return report?.build === build && report.release === release
 }
 
 /** Returns the id of a release other than the target that a replica ran before the upgrade. */

@@ -7,8 +7,8 @@ import { printStderr } from "../subcommand.ts"
 interface RestartOptions {
   /** The `--restart` command. Without one, the operator restarts each replica. */
   readonly template: string | undefined
-  /** The id of the release to activate, if the target is a release. */
-  readonly release: string | undefined
+  /** The id of the release to activate. */
+  readonly release: string
   readonly timeoutMs: number
 }
 
@@ -46,8 +46,7 @@ export class Restarter {
 
   /** A sentence for a failed upgrade, if the command may have restarted a replica with its old release. */
   get advice(): string {
-    const { template, release } = this.#options
-    return release !== undefined && template?.includes("{release}") === false
+    return this.#options.template?.includes("{release}") === false
       ? `On systemd, a plain restart keeps the replica's release: use ${EXAMPLE}. `
       : ""
   }
@@ -56,11 +55,10 @@ export class Restarter {
   async restart(name: string, signal: AbortSignal): Promise<void> {
     const { template, release, timeoutMs } = this.#options
     if (template === undefined) {
-      const code = release === undefined ? "the new build" : `release ${release}`
-      const prompt = `Restart {replica} on {host} with ${code} now. Do not restart any other replica.`
+      const prompt = `Restart {replica} on {host} with release ${release} now. Do not restart any other replica.`
       return printStderr(fillTemplate(prompt, this.#manifest, name))
     }
-    const command = fillTemplate(template, this.#manifest, name).replaceAll("{release}", release ?? "")
+    const command = fillTemplate(template, this.#manifest, name).replaceAll("{release}", release)
     printStderr(`Restarting ${name}.`) // do not print the command: it may contain a secret
     const child = spawn(command, {
       shell: true,

@@ -35,7 +35,7 @@ export class SurgeProcess {
   #ended: Promise<void> | undefined
 
   constructor(target: UpgradeTarget, groups: ReadonlyArray<string>) {
-    this.#program = target.replicaProgram
+    this.#program = target.release.replicaProgram
     this.#env = {
       ...inheritedEnvironment(),
       ...environmentOf(target, this.#folder),
@@ -92,14 +92,11 @@ function inheritedEnvironment(): NodeJS.ProcessEnv {
   )
 }
 
-function environmentOf(
-  { project: { manifest }, actorsModule }: UpgradeTarget,
-  data: string,
-): NodeJS.ProcessEnv {
+function environmentOf({ project: { manifest }, release }: UpgradeTarget, data: string): NodeJS.ProcessEnv {
   const [key, ca] = [keyFilePathOf(manifest, SURGE_HOLDER, "key"), caCertificatePath(manifest) ?? ""]
   // the collector's address is meant for the replicas' hosts
   const own = { ...manifest, telemetry: undefined }
-  return replicaEnvironment(own, { name: SURGE_NAME, module: actorsModule, data, key, ca })
+  return replicaEnvironment(own, { name: SURGE_NAME, module: release.actorsModule, data, key, ca })
 }
 
 function eventIn(line: string): z.infer<typeof LogLineSchema> | undefined {
