@@ -161,7 +161,7 @@ it("the gateway logs ten failures a second, and counts the others", () => {
 })
 
 describe("a rendered gateway", () => {
-  it("gets hashes and only its callers' keys, and leaves manifests that earlier releases can read", async () => {
+  it("gets hashes and only its callers' keys, and stays out of the copies of the manifest", async () => {
     using project = new GatewayProject(
       "hosts: [g0, g1], callers: [web], port: 443, limits: { bodyBytes: 64KiB }",
     )

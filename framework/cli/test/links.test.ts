@@ -78,7 +78,10 @@ describe("the links of a manifest", () => {
       const [operator, truncation] = [operatorFiles, truncationFiles].map(
         (files) => files(manifest, "a.js")[0]?.text,
       )
-      expect(truncation).not.toMatch(/links|messaging/)
+      project.write("truncation.yaml", truncation ?? "")
+      expect(
+        projectOf(readManifest(project.path("truncation.yaml")), ACTORS.slice(2)).manifest.links,
+      ).toEqual([])
       project.write("rendered.yaml", operator ?? "")
       const rendered = projectOf(readManifest(project.path("rendered.yaml")), actors).manifest
       expect(linkedGroupsOf(rendered, "bank")).toEqual(linkedGroupsOf(manifest, "bank"))

@@ -103,8 +103,6 @@ describe("lockstep render", () => {
       LOCKSTEP_SECRETS_DIR: "/etc/lockstep",
     })
     expect(container().env).toContainEqual({ name: "NOTE", value: NOTE })
-    // An earlier version's truncation service would refuse these settings.
-    expect(read("deploy/_operator/lockstep.yaml")).not.toMatch(/^(env|secrets|backups):/m)
   })
 
   it.each([

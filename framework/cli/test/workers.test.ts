@@ -67,10 +67,9 @@ describe("workers", () => {
     expect(containerEnvironment(manifest, "m1-1")["LOCKSTEP_GROUPS"]).toBe("bank,bank-state-machine")
   })
 
-  it("are the same in a rendered copy of the manifest, which has no setting that the original lacks", () => {
+  it("are the same in a rendered copy of the manifest", () => {
     const { text } = backupManifestFile(load(), "actors.js")
     expect(read(text).replicas).toEqual(load().replicas)
-    expect(text).not.toContain("tags")
   })
 })
 

@@ -116,22 +116,11 @@ export function operatorFiles(manifest: Manifest, actors: string): ReadonlyArray
 }
 
 /**
- * Returns the files of the truncation service. It needs no settings of groups, and may run an older version of Lockstep
- * that refuses newer settings, or classes that do not know every group.
+ * Returns the files of the truncation service. It needs no settings of groups, and may run a release whose classes do not
+ * know every group. That release may have the previous version of Lockstep, which refuses a setting that it lacks.
  */
 export function truncationFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
-  const newer = { messaging: undefined, backups: undefined, env: undefined, secrets: undefined }
-  const replicas = firstWorkersOf(manifest).map(({ name, host, zone, healthPort }) => ({
-    name,
-    host,
-    zone,
-    healthPort,
-  }))
-  const unplaced = { replicas, voters: undefined, tags: false }
-  return [
-    ...commandFiles({ ...manifest, groups: {}, links: [], ...newer, ...unplaced }, actors),
-    ...secretFiles(manifest),
-  ]
+  return [...commandFiles({ ...manifest, groups: {}, links: [] }, actors), ...secretFiles(manifest)]
 }
 
 /** Returns the manifest of the backup service, which lies beside the files of the truncation service. */
@@ -150,7 +139,7 @@ function commandFiles(manifest: Manifest, actors: string): ReadonlyArray<Rendere
 }
 
 function manifestCopy(path: string, manifest: Manifest, actors: string): RenderedFile {
-  // An earlier version of Lockstep refuses `gateway`, and the gateways have settings of their own.
+  // The gateways have settings of their own.
   const {
     folder: _folder,
     placeOf: _placeOf,
@@ -158,16 +147,8 @@ function manifestCopy(path: string, manifest: Manifest, actors: string): Rendere
     gateway: _gateway,
     unplacedGroups: _unplacedGroups,
     tls,
-    links,
-    tags,
     ...rest
   } = manifest
-  // An earlier version also refuses `links` and `tags`, so their defaults are left out.
-  const settings = {
-    ...rest,
-    replicas: firstWorkersOf(manifest),
-    ...(links.length > 0 && { links }),
-    ...(tags && { tags }),
-  }
+  const settings = { ...rest, replicas: firstWorkersOf(manifest) }
   return yamlFile(path, { ...settings, actors, keys: ".", tls: tls && { ca: CA_FILE_NAME } })
 }
