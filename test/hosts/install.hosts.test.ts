@@ -25,7 +25,15 @@ const installOn = (host: Host, options = "", archive = host.name) =>
     folder,
     `ssh ${host.name} 'umask 027 && tar -xz && sh lockstep-bank/install ${options}' <deploy/${archive}.tar.gz`,
   )
+const builtRelease = async (): Promise<string> =>
+  `/opt/bank/deploy/releases/${(await desk("npx lockstep build 2>/dev/null")).trim()}`
+const CALL = "npx lockstep call --manifest lockstep.yaml --caller shop Account zoe"
 const refusal = (text: string) => ({ code: 3, output: expect.stringContaining(text) })
+
+function stopGroup(): void {
+  for (const pattern of ["truncation*", "replica-*"])
+    for (const host of lab.hosts) host.run(`systemctl stop 'lockstep-bank-${pattern}'`)
+}
 
 function writeManifest(changes: object = {}): void {
   const manifest = {
@@ -113,33 +121,54 @@ describe("the install script, step by step", () => {
     expect(await installOn(a)).toEqual(refusal("cannot write backups into /var/backups"))
   })
 
-  it("only stages its release on hosts that run the project's folder, even across a reboot", async () => {
+  it("refuses while a replica runs the project's folder, and starts its release on the data of a stopped group", async () => {
     await desk("npx lockstep render systemd --root /opt/bank")
     await deployProjectFolder()
     await desk("npx lockstep apply")
+    await desk(`${CALL} deposit 5`)
+    await desk("npx lockstep render systemd --root /opt/bank")
+    expect(await installOn(b)).toEqual(refusal("replica-r1 runs no release"))
+    stopGroup()
+    for (const host of lab.hosts) expect(await installOn(host)).toMatchObject({ code: 0 })
+    await desk("npx lockstep apply")
+    expect(await desk(`${CALL} read 2>/dev/null`)).toBe("5\n")
+    expect(workingFolderOf(b, "replica-r1")).toBe(await builtRelease())
+    // The truncation service has moved to the first host.
+    expect(a.run(`systemctl is-active ${unit("truncation")}`)).toBe("active")
+    expect(
+      c.run("ls /etc/systemd/system/ /etc/systemd/system/*.wants /opt/bank/deploy/_operator"),
+    ).not.toMatch(/truncation|operator\.key/)
+  })
+
+  it("does the same for a release of Lockstep 0.2.0", async () => {
+    const file = `${await builtRelease()}/node_modules/lockstep/package.json`
+    for (const host of lab.hosts) host.run(`sed -i 's/"version": *"[^"]*"/"version": "0.2.0"/' ${file}`)
+    bank.writeCode({ note: "between" })
+    await desk("npx lockstep render systemd --root /opt/bank")
+    expect(await installOn(a)).toEqual(refusal("too old"))
+    stopGroup()
+    for (const host of lab.hosts) expect(await installOn(host)).toMatchObject({ code: 0 })
+    await desk("npx lockstep apply")
+    const release = await builtRelease()
+    expect([workingFolderOf(a, "replica-r0"), workingFolderOf(a, "truncation")]).toEqual([release, release])
+  })
+
+  it("only stages its release on hosts that run a supported one, even across a reboot", async () => {
     load = await Load.start(
       bank,
       NAMES.map((name) => `nats://${name}:4222`),
       lab.atDesk,
     )
     await load.progress()
+    const [before, running] = [lab.hosts.map(pidsOn), workingFolderOf(b, "replica-r1")]
     bank.writeCode({ note: "second" })
-    const before = lab.hosts.map(pidsOn)
     await desk(blocksOf("upgrade", "Upgrade to new code").slice(0, 1).join("\n"))
-    expect(await installOn(b)).toEqual({
-      code: 0,
-      output: expect.stringContaining("replica-r1 keeps project"),
-    })
+    expect(await installOn(b)).toEqual({ code: 0, output: expect.stringContaining("replica-r1 keeps") })
     expect(lab.hosts.map(pidsOn)).toEqual(before)
-    // The truncation service has moved to the first host.
-    expect(a.run(`systemctl is-active ${unit("truncation")}`)).toBe("active")
-    expect(
-      c.run("ls /etc/systemd/system/ /etc/systemd/system/*.wants /opt/bank/deploy/_operator"),
-    ).not.toMatch(/truncation|operator\.key/)
     await b.powerOff()
     await b.boot()
     await desk("npx lockstep apply")
-    expect(workingFolderOf(b, "replica-r1")).toBe("/opt/bank")
+    expect(workingFolderOf(b, "replica-r1")).toBe(running)
   })
 
   it("refuses the archive of another host, and a release that is not installed", async () => {
@@ -147,14 +176,14 @@ describe("the install script, step by step", () => {
     expect(await lab.try(folder, "ssh b.example lockstep-bank-activate r1 0123456789abcdef")).toEqual(
       refusal("is not installed"),
     )
-    expect(await lab.try(folder, "ssh b.example lockstep-bank-activate r0 project")).toEqual(
+    expect(await lab.try(folder, "ssh b.example lockstep-bank-activate r0 0123456789abcdef")).toEqual(
       refusal("has no replica-r0"),
     )
   })
 
   it("moves those hosts to the release in an upgrade", async () => {
     await desk(blocksOf("upgrade", "Upgrade to new code").slice(1).join("\n"))
-    const release = `/opt/bank/deploy/releases/${(await desk("npx lockstep build 2>/dev/null")).trim()}`
+    const release = await builtRelease()
     expect(lab.hosts.map((host, i) => workingFolderOf(host, `replica-r${i}`))).toEqual([
       release,
       release,

@@ -139,11 +139,11 @@ main() {
   check_server
   check_host
   check_drained
+  each_unit check_stopped
   systemd-sysusers "$PWD/users.conf"
   each_unit check_access
 
   install_release
-  each_unit keep_project_unit
   each_file install_file
   each_unit install_unit
   put activate "/usr/local/bin/lockstep-$group-activate" root 755
@@ -216,6 +216,19 @@ check_drained() {
   done
 }
 
+# Prints the release that an installed unit keeps. It keeps none of a version of Lockstep that is too old.
+kept_release_of() {
+  kept=$(release_of "$units/$(unit_of "$1")")
+  found=$(sed -n 's/.*"version": *"\([0-9.]*\).*/\1/p' "$out/releases/$kept/node_modules/lockstep/package.json" 2>/dev/null || true)
+  is_older "$found" 0.3.0 || say "$kept"
+}
+
+check_stopped() {
+  [ "$2" = ${USERS.replica} ] && [ -z "$(kept_release_of "$1")" ] && systemctl --quiet is-active "$(unit_of "$1")" || return 0
+  refuse "$1 runs no release, or one with a version of Lockstep that is too old (0.2.0 or earlier)." \
+    "stop the truncation service and the replicas on all hosts, then run sh $0 again (docs/operating/upgrading-lockstep.md)"
+}
+
 as_user() {
   who=$1
   shift
@@ -260,15 +273,6 @@ install_release() {
   touch "$target" # pruning keeps the releases that were installed last
 }
 
-# A replica's unit without a release runs the project's folder, and may be a link to a file that is about to change.
-keep_project_unit() {
-  installed=$units/$(unit_of "$1")
-  [ "$2" = ${USERS.replica} ] && [ -f "$installed" ] && [ -z "$(release_of "$installed")" ] || return 0
-  mkdir -p "$out/$3"
-  put "$installed" "$out/$3/$1.project" root 644
-  put "$installed" "$installed" root 644
-}
-
 install_file() {
   mkdir -p "$(dirname "$out/$1")"
   case $1 in "$host"/*.secret)
@@ -281,14 +285,10 @@ install_file() {
 # A unit that runs a release keeps that release. Only the activate command changes it.
 install_unit() {
   unit=$(unit_of "$1")
-  running=$(release_of "$units/$unit")
+  running=$(kept_release_of "$1")
   before=$(cat "$units/$unit" 2>/dev/null || true)
-  if [ "$2" = ${USERS.replica} ] && [ -n "$before" ] && [ -z "$running" ]; then
-    running=project
-  else
-    [ -n "$running" ] || running=$release
-    write_unit "$3/$unit" "$1" "$running"
-  fi
+  [ -n "$running" ] || running=$release
+  write_unit "$3/$unit" "$1" "$running"
   [ "$running" = "$release" ] || say "$1 keeps $running. Release $release is staged."
   [ -z "$before" ] || [ "$2" = ${USERS.operator} ] || [ "$before" = "$(cat "$units/$unit")" ] ||
     say "$1 has new settings, which apply at its next restart."
@@ -400,9 +400,7 @@ name=replica-$1 release=$2 source=$out/$host/$(unit_of "replica-$1")
 if [ "$1" = truncation ] && ! is_listed "$name"; then name=truncation source=$out/_operator/$(unit_of truncation); fi
 is_listed "$name" && [ -f "$source" ] || refuse "This host has no $name. It has: $names." "install the archive that has it"
 
-if [ "$release" = project ] && [ -f "$out/$host/$name.project" ]; then
-  source=$out/$host/$name.project
-elif ! say "$release" | grep -qxE '[0-9a-f]{16}' || [ ! -d "$out/releases/$release" ]; then
+if ! say "$release" | grep -qxE '[0-9a-f]{16}' || [ ! -d "$out/releases/$release" ]; then
   refuse "Release $release is not installed. Installed: $(ls -t "$out/releases" | xargs)." \
     "run lockstep render systemd, copy this host's archive here, and install it"
 fi
@@ -410,7 +408,7 @@ fi
 
 restarted=$(unit_of "$name")
 write_unit "$source" "$name" "$release"
-if [ "$name" != truncation ] && [ "$release" != project ] && is_listed truncation; then
+if [ "$name" != truncation ] && is_listed truncation; then
   write_unit "$out/_operator/$(unit_of truncation)" truncation "$release"
   restarted="$restarted $(unit_of truncation)"
 fi
