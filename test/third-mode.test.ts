@@ -1,6 +1,7 @@
 import { GroupName, Partition } from "@lockstep/core"
 import { openConnection, streamName, readStreamState } from "@lockstep/nats"
-import { ActorError, Command, connect, createGroup, host, type HostEvent, Query, Replicated } from "lockstep"
+import { ActorError, Command, connect, host, type HostEvent, Query, Replicated } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { startServer } from "lockstep/develop"
 import { describe, expect, it } from "vitest"
 import { METRICS } from "../framework/runtime/src/telemetry/metrics/metrics.ts"

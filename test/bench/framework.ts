@@ -1,7 +1,8 @@
 import { GroupName, Partition } from "@lockstep/core"
 import { streamName } from "@lockstep/nats"
 import { ReplicaProcess } from "lockstep/replica"
-import { connect, createGroup } from "lockstep"
+import { connect } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import type { Contender } from "./contender.ts"
 import { Voted } from "./counter.ts"
 

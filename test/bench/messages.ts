@@ -1,6 +1,6 @@
 import { once } from "node:events"
 import { type AddressInfo, createServer } from "node:net"
-import { createGroup, linkGroups } from "lockstep"
+import { createGroup, linkGroups } from "lockstep/admin"
 import { ProcessGroup, TYPESCRIPT } from "../groups/processes.ts"
 import { callAll } from "./callers.ts"
 import { type Mailing, Receiver, Sender } from "./messaging-actors.ts"

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { createGroup, placeGroup } from "lockstep"
+import { createGroup, placeGroup } from "lockstep/admin"
 import { ProcessGroup } from "../groups/processes.ts"
 import { callAll, callFor } from "./callers.ts"
 import { actors, Computing, mode, scramble } from "./computing-counter.ts"

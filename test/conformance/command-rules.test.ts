@@ -1,4 +1,5 @@
-import { type Client, connect, createGroup, Forbidden, host, type Host, httpProblemOf } from "lockstep"
+import { type Client, connect, Forbidden, host, type Host, httpProblemOf } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { REPLICAS, startClosed } from "../../framework/cli/test/closed.ts"
 import { caughtUp } from "../groups/hosts.ts"

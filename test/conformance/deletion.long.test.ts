@@ -4,13 +4,13 @@ import {
   ActorError,
   type Client,
   Command,
-  compactGroup,
   connect,
   primaryBackup,
   Query,
   Replicated,
   stateMachine,
 } from "lockstep"
+import { compactGroup } from "lockstep/admin"
 import { develop } from "lockstep/develop"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { collect } from "../../framework/core/test/collect.ts"

@@ -1,17 +1,8 @@
 import type { RateLimit } from "@lockstep/core"
 import { openConnection } from "@lockstep/nats"
 import { collectGroupStatus } from "@lockstep/operator/readers"
-import {
-  type Client,
-  Command,
-  connect,
-  createGroup,
-  host,
-  type Host,
-  Overloaded,
-  Query,
-  Replicated,
-} from "lockstep"
+import { type Client, Command, connect, host, type Host, Overloaded, Query, Replicated } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { collect } from "../../framework/core/test/collect.ts"
 import { publishRateLimits } from "../../framework/cli/src/apply/rate-limits.ts"

@@ -8,10 +8,9 @@ import {
   erasureCoded,
   Query,
   Replicated,
-  splitGroup,
   stateMachine,
-  upgradeSchema,
 } from "lockstep"
+import { splitGroup, upgradeSchema } from "lockstep/admin"
 import { describe, expect, it, vi } from "vitest"
 import { caughtUp, HostGroup, type Hosting } from "../groups/hosts.ts"
 import { accountIn } from "./changed-class.ts"

@@ -50,10 +50,10 @@ describe("the installed package", () => {
   })
 
   it.each(["--experimental-require-module", "--no-experimental-require-module"])(
-    "has the same objects in lockstep/admin as in the root, with %s",
+    "has the operators' names in lockstep/admin only, with %s",
     (flag) => {
       const program = `const admin = require("lockstep/admin")
-      console.log(typeof admin.createGroup, Object.keys(admin).filter((name) => admin[name] !== require("lockstep")[name]))`
+      console.log(typeof admin.createGroup, Object.keys(admin).filter((name) => name in require("lockstep")))`
       expect(run(folder, process.execPath, "--no-warnings", flag, "-e", program)).toBe("function []\n")
     },
   )

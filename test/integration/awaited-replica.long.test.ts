@@ -1,6 +1,7 @@
 import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { appendRosterChange, openConnection } from "@lockstep/nats"
-import { changeMembership, Command, primaryBackup, Replicated } from "lockstep"
+import { Command, primaryBackup, Replicated } from "lockstep"
+import { changeMembership } from "lockstep/admin"
 import { expect, it } from "vitest"
 import { HostGroup } from "../groups/hosts.ts"
 

@@ -1,4 +1,5 @@
-import { changeMembership, connect, CursorExpired, Overloaded, primaryBackup, stateMachine } from "lockstep"
+import { connect, CursorExpired, Overloaded, primaryBackup, stateMachine } from "lockstep"
+import { changeMembership } from "lockstep/admin"
 import { develop } from "lockstep/develop"
 import { expect, it } from "vitest"
 import { walletIn } from "../conformance/wallet.ts"

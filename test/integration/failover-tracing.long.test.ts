@@ -6,7 +6,8 @@ import {
   SimpleSpanProcessor,
   TracerProvider,
 } from "@opentelemetry/sdk-trace"
-import { type Client, handOver, OutcomeUnknown } from "lockstep"
+import { type Client, OutcomeUnknown } from "lockstep"
+import { handOver } from "lockstep/admin"
 import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"
 import { Receiver } from "../telemetry/receiver.ts"

@@ -1,4 +1,5 @@
-import { changeMembership, NoQuorum, primaryBackup, stateMachine } from "lockstep"
+import { NoQuorum, primaryBackup, stateMachine } from "lockstep"
+import { changeMembership } from "lockstep/admin"
 import { describe, expect, it } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"
 import { expectEqual, ledgers, Load } from "./load.ts"

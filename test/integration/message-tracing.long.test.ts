@@ -4,12 +4,12 @@ import {
   type ActorContext,
   ActorError,
   Command,
-  linkGroups,
   primaryBackup,
   Replicated,
   type SendOptions,
   stateMachine,
 } from "lockstep"
+import { linkGroups } from "lockstep/admin"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { HostGroup } from "../groups/hosts.ts"
 import { incoming, inMemory, pathOf } from "../telemetry/in-memory.ts"

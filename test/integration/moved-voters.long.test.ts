@@ -2,7 +2,6 @@ import {
   type ActorContext,
   Command,
   type Client,
-  placeGroup,
   primaryBackup,
   Query,
   Replicated,
@@ -11,6 +10,7 @@ import {
   Workflow,
   type WorkflowContext,
 } from "lockstep"
+import { placeGroup } from "lockstep/admin"
 import { connectDynamic } from "lockstep/dynamic"
 import { it } from "vitest"
 import { HostGroup } from "../groups/hosts.ts"

@@ -1,4 +1,5 @@
-import { Command, placeGroup, Replicated, stateMachine } from "lockstep"
+import { Command, Replicated, stateMachine } from "lockstep"
+import { placeGroup } from "lockstep/admin"
 import { expect, it } from "vitest"
 import { METRICS } from "../../framework/runtime/src/telemetry/metrics/metrics.ts"
 import { HostGroup } from "../groups/hosts.ts"

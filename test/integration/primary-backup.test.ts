@@ -1,14 +1,5 @@
-import {
-  type ActorClass,
-  changeMembership,
-  type Client,
-  Command,
-  handOver,
-  primaryBackup,
-  Query,
-  Replicated,
-  upgradeSchema,
-} from "lockstep"
+import { type ActorClass, type Client, Command, primaryBackup, Query, Replicated } from "lockstep"
+import { changeMembership, handOver, upgradeSchema } from "lockstep/admin"
 import { type Server, startServer } from "lockstep/develop"
 import { setTimeout as sleep } from "node:timers/promises"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"

@@ -1,6 +1,6 @@
 import { fileURLToPath } from "node:url"
 import { openConnection, startCluster } from "@lockstep/nats"
-import { createGroup } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { describe, expect, it } from "vitest"
 import { beside, run } from "../../services/replica/test/program.ts"
 

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { changeMembership, type Client } from "lockstep"
+import { type Client } from "lockstep"
+import { changeMembership } from "lockstep/admin"
 import type { PartitionStatus } from "lockstep/replica"
 import { expect, it } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"

@@ -1,6 +1,7 @@
 import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { openConnection, startServer, appendRosterChange } from "@lockstep/nats"
-import { changeMembership, crdt, leaderless, MoveRefused, Query, Replicated } from "lockstep"
+import { crdt, leaderless, Query, Replicated } from "lockstep"
+import { changeMembership, MoveRefused } from "lockstep/admin"
 import { describe, expect, it } from "vitest"
 import { GroupDescriptorCache } from "../../framework/runtime/src/group/cached-group.ts"
 import { HostGroup } from "../groups/hosts.ts"

@@ -1,4 +1,5 @@
-import { changeMembership, MarginTooSmall, stateMachine } from "lockstep"
+import { stateMachine } from "lockstep"
+import { changeMembership, MarginTooSmall } from "lockstep/admin"
 import { describe, expect, it } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"
 import { expectEqual, ledgers, Load } from "./load.ts"

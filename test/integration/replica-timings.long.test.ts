@@ -1,5 +1,6 @@
 import { GroupName, Partition, ReplicaId } from "@lockstep/core"
-import { handOver, primaryBackup, stateMachine } from "lockstep"
+import { primaryBackup, stateMachine } from "lockstep"
+import { handOver } from "lockstep/admin"
 import { describe, expect, it } from "vitest"
 import { METRICS } from "../../framework/runtime/src/telemetry/metrics/metrics.ts"
 import {

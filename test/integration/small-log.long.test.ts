@@ -1,6 +1,6 @@
 import { openConnection } from "@lockstep/nats"
 import { jetstreamManager } from "@nats-io/jetstream"
-import { createGroup } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { expect, it } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"
 import { Ledger } from "./ledger.ts"

@@ -1,19 +1,8 @@
 import { GroupName } from "@lockstep/core"
 import { describeGroup, openConnection } from "@lockstep/nats"
 import { changeOutbox, describeLinks, prepareLinkChange, readOutboxes } from "@lockstep/operator"
-import {
-  type ActorContext,
-  changeMembership,
-  Command,
-  connect,
-  linkGroups,
-  placeGroup,
-  Query,
-  Replicated,
-  splitGroup,
-  stateMachine,
-  upgradeSchema,
-} from "lockstep"
+import { type ActorContext, Command, connect, Query, Replicated, stateMachine } from "lockstep"
+import { changeMembership, linkGroups, placeGroup, splitGroup, upgradeSchema } from "lockstep/admin"
 import { develop } from "lockstep/develop"
 import { afterAll, expect, it } from "vitest"
 

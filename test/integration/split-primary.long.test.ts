@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { type ActorContext, Command, connect, primaryBackup, Query, Replicated, splitGroup } from "lockstep"
+import { type ActorContext, Command, connect, primaryBackup, Query, Replicated } from "lockstep"
+import { splitGroup } from "lockstep/admin"
 import { develop } from "lockstep/develop"
 import { expect, it } from "vitest"
 

@@ -8,19 +8,18 @@ import {
   type ActorContext,
   Command,
   connect,
-  createGroup,
   type EventSubscription,
   host,
   primaryBackup,
   Query,
   type ReceivedEvent,
   Replicated,
-  splitGroup,
   stateMachine,
   type Steps,
   Workflow,
   type WorkflowContext,
 } from "lockstep"
+import { createGroup, splitGroup } from "lockstep/admin"
 import { develop } from "lockstep/develop"
 import { connectDynamic, type KeyPage } from "lockstep/dynamic"
 import { createGateway } from "lockstep/gateway"

@@ -9,9 +9,9 @@ import {
   erasureCoded,
   primaryBackup,
   Replicated,
-  type SplitRisks,
   stateMachine,
 } from "lockstep"
+import { type SplitRisks } from "lockstep/admin"
 import { develop } from "lockstep/develop"
 import { expect, it, onTestFinished } from "vitest"
 

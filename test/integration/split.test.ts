@@ -5,12 +5,12 @@ import {
   connect,
   Query,
   Replicated,
-  splitGroup,
   stateMachine,
   type Steps,
   Workflow,
   type WorkflowContext,
 } from "lockstep"
+import { splitGroup } from "lockstep/admin"
 import { develop } from "lockstep/develop"
 import { expect, it } from "vitest"
 

@@ -7,10 +7,8 @@ import {
   type Client,
   Command,
   connect,
-  createGroup,
   InvalidArgument,
   leaderless,
-  linkGroups,
   multiMaster,
   PNCounter,
   primaryBackup,
@@ -22,6 +20,7 @@ import {
   type WorkflowContext,
   crdt,
 } from "lockstep"
+import { createGroup, linkGroups } from "lockstep/admin"
 import { develop, type Development } from "lockstep/develop"
 import { connectDynamic } from "lockstep/dynamic"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"

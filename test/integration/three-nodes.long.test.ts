@@ -1,4 +1,5 @@
-import { createGroup, UnsafeSetting } from "lockstep"
+import { UnsafeSetting } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { type Cluster, openConnection, startCluster } from "@lockstep/nats"
 import { jetstreamManager } from "@nats-io/jetstream"
 import { connect as connectNats } from "@nats-io/transport-node"

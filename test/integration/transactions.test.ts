@@ -8,18 +8,17 @@ import {
   type Client,
   Command,
   connect,
-  createGroup,
   Forbidden,
   host,
   primaryBackup,
   Query,
   Replicated,
-  splitGroup,
   stateMachine,
   type Steps,
   Workflow,
   type WorkflowContext,
 } from "lockstep"
+import { createGroup, splitGroup } from "lockstep/admin"
 import { develop, type Development } from "lockstep/develop"
 import { createInMemoryClient, createTestContext } from "lockstep/testing"
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest"

@@ -1,6 +1,7 @@
 import { rmSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
-import { changeMembership, Command, placeGroup, primaryBackup, Replicated } from "lockstep"
+import { Command, primaryBackup, Replicated } from "lockstep"
+import { changeMembership, placeGroup } from "lockstep/admin"
 import { expect, it, vi } from "vitest"
 import { HostGroup } from "../groups/hosts.ts"
 

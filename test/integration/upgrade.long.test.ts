@@ -1,4 +1,4 @@
-import { upgradeSchema } from "lockstep"
+import { upgradeSchema } from "lockstep/admin"
 import { describe, expect, it } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"
 import { NextLedger } from "./ledger.ts"

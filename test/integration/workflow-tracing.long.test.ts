@@ -1,13 +1,6 @@
 import { context as contexts, SpanStatusCode, trace } from "@opentelemetry/api"
-import {
-  Command,
-  linkGroups,
-  Replicated,
-  stateMachine,
-  type Steps,
-  Workflow,
-  type WorkflowContext,
-} from "lockstep"
+import { Command, Replicated, stateMachine, type Steps, Workflow, type WorkflowContext } from "lockstep"
+import { linkGroups } from "lockstep/admin"
 import { afterAll, beforeAll, expect, it } from "vitest"
 import { HostGroup } from "../groups/hosts.ts"
 import { incoming, inMemory, isBelow, outgoing, pathOf } from "../telemetry/in-memory.ts"

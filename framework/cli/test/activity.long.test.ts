@@ -7,7 +7,6 @@ import {
   ActorError,
   Command,
   connect,
-  createGroup,
   host,
   type HostEvent,
   lastWriteWins,
@@ -18,6 +17,7 @@ import {
   Replicated,
   stateMachine,
 } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { describe, expect, it } from "vitest"
 import { REPLICAS, startClosed } from "./closed.ts"
 

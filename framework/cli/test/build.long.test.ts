@@ -109,7 +109,9 @@ it("carries lockstep/admin", async () => {
     "src/actors.ts": `${TYPESCRIPT}export { changeRuns } from "lockstep/admin"`,
   })
   const { folder } = await build(project)
-  expect(await evaluate(folder, 'all.changeRuns === (await import("lockstep")).changeRuns')).toBe("true")
+  expect(await evaluate(folder, 'all.changeRuns === (await import("lockstep/admin")).changeRuns')).toBe(
+    "true",
+  )
 })
 
 it("carries a native addon, Yjs and Effect", async () => {

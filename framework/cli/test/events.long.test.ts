@@ -7,13 +7,13 @@ import {
   type ActorClass,
   type ActorContext,
   connect,
-  createGroup,
   CursorDiverged,
   Forbidden,
   GroupMismatch,
   host,
   stateMachine,
 } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { expect, it } from "vitest"
 import { diaryIn, linesOf, take } from "../../../test/integration/diary.ts"
 import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"

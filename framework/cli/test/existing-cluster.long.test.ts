@@ -243,7 +243,7 @@ describe("an existing cluster that grants exactly the printed permissions", { ti
     // Without a CA file, the operating system's CAs count.
     project.write("user.creds", creds)
     const options = JSON.stringify({ servers, credsFile: "user.creds", tls: { handshakeFirst: true } })
-    const program = `import { createGroup } from "lockstep"
+    const program = `import { createGroup } from "lockstep/admin"
       console.log((await createGroup({ ...${options}, replicas: ["r0"], log: { copies: 1, maxBytes: 2 ** 20, maxEntryBytes: 8192 }, environment: "development" })).group)`
     const env = { SSL_CERT_FILE: join(project.folder, "ca.pem") }
     const output = execFileSync(process.execPath, ["--input-type=module", "-e", program], {

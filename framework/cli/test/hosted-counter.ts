@@ -3,11 +3,11 @@ import {
   Replicated,
   connect,
   type ConnectOptions,
-  createGroup,
   host,
   type HostEvent,
   stateMachine,
 } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { connectionOptionsOf } from "../src/keys/operator.ts"
 import { acceptedRisksOf } from "../src/manifest/existing-cluster.ts"
 import type { Manifest } from "../src/manifest/manifest.ts"

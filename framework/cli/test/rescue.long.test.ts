@@ -1,4 +1,4 @@
-import { changeRuns } from "lockstep"
+import { changeRuns } from "lockstep/admin"
 import { connectDynamic } from "lockstep/dynamic"
 import { expect, it } from "vitest"
 import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"

@@ -1,4 +1,5 @@
-import { Command, connect, createGroup, host, Replicated, stateMachine } from "lockstep"
+import { Command, connect, host, Replicated, stateMachine } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { describe, expect, it } from "vitest"
 import { REPLICAS, startClosed } from "./closed.ts"
 

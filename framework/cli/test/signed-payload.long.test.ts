@@ -1,5 +1,6 @@
 import { openConnection } from "@lockstep/nats"
-import { connect, createGroup, host } from "lockstep"
+import { connect, host } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { expect, it } from "vitest"
 import { FOUR_MODES } from "../../../test/conformance/modes.ts"
 import { walletIn } from "../../../test/conformance/wallet.ts"

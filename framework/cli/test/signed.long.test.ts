@@ -2,11 +2,8 @@ import { readFileSync } from "node:fs"
 import { Epoch, ReplicaId, CORE_ENTRIES } from "@lockstep/core"
 import { type Connection, logIdentityOf, openConnection, messageSignerForLog } from "@lockstep/nats"
 import {
-  changeMembership,
   Command,
   connect,
-  createGroup,
-  handOver,
   host,
   type Host,
   lastWriteWins,
@@ -15,8 +12,8 @@ import {
   primaryBackup,
   Replicated,
   stateMachine,
-  truncateLogs,
 } from "lockstep"
+import { changeMembership, createGroup, handOver, truncateLogs } from "lockstep/admin"
 import { assert, describe, expect, it } from "vitest"
 import { walletIn } from "../../../test/conformance/wallet.ts"
 import { REPLICAS, startClosed } from "./closed.ts"

@@ -2,7 +2,8 @@
 // Reports CPU time, which is less sensitive to machine load.
 //   npx node --conditions=@lockstep/source --import ./infra/scripts/ts-hooks.mjs \
 //     framework/cli/test/signing-cost.ts
-import { Command, connect, createGroup, host, Replicated, stateMachine } from "lockstep"
+import { Command, connect, host, Replicated, stateMachine } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { REPLICAS, startClosed } from "./closed.ts"
 
 @Replicated({ name: "Counter", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })

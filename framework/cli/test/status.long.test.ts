@@ -1,14 +1,6 @@
 import { findFreePorts, startServer } from "@lockstep/nats"
-import {
-  type ActorContext,
-  Command,
-  connect,
-  createGroup,
-  host,
-  Query,
-  Replicated,
-  stateMachine,
-} from "lockstep"
+import { type ActorContext, Command, connect, host, Query, Replicated, stateMachine } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { expect, it } from "vitest"
 import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { serverConfig } from "../src/keys/server-config.ts"

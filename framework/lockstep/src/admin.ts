@@ -1,5 +1,22 @@
 /** The functions with which operators create and change groups, and their types and errors. */
-import "./index.ts" // checks the Node version, and makes `instanceof` work across copies of the package
+import "./index.ts" // checks the Node version, and makes `instanceof` work for the errors of connections
+import { enableInstanceofAcrossPackageCopies } from "@lockstep/core"
+import {
+  HandOverUnfinished,
+  MarginTooSmall,
+  MembershipConflict,
+  MessagingRefused,
+  MessagingUnconfirmed,
+  SplitPending,
+  SplitRefused,
+  SplitUnfinished,
+  MoveRefused,
+  MoveUnfinished,
+  PlacementUnfinished,
+  SchemaConflict,
+  UpgradeRefused,
+  UpgradeUnfinished,
+} from "@lockstep/operator"
 
 export {
   abandonBuild,
@@ -44,3 +61,20 @@ export {
   UpgradeUnfinished,
   upgradeSchema,
 } from "@lockstep/operator"
+
+enableInstanceofAcrossPackageCopies({
+  HandOverUnfinished,
+  MarginTooSmall,
+  MembershipConflict,
+  MessagingRefused,
+  MessagingUnconfirmed,
+  SplitPending,
+  SplitRefused,
+  SplitUnfinished,
+  MoveRefused,
+  MoveUnfinished,
+  PlacementUnfinished,
+  SchemaConflict,
+  UpgradeRefused,
+  UpgradeUnfinished,
+})

@@ -1,4 +1,5 @@
 import * as ours from "lockstep"
+import * as ourAdmin from "lockstep/admin"
 import * as ourEffects from "lockstep/effect"
 import * as ourTests from "lockstep/testing"
 import { beforeAll, describe, expect, it, vi } from "vitest"
@@ -13,13 +14,14 @@ beforeAll(async () => {
   theirs = {
     ...(await import("lockstep/effect")),
     ...(await import("lockstep")), // overrides the Effect `connect`
+    ...(await import("lockstep/admin")),
     ...(await import("lockstep/testing")),
   }
 })
 
 type ErrorClass = abstract new (...args: never) => Error
 
-const errors = Object.entries({ ...ours, ...ourEffects, ...ourTests }).flatMap(
+const errors = Object.entries({ ...ours, ...ourAdmin, ...ourEffects, ...ourTests }).flatMap(
   ([name, value]: [string, unknown]) =>
     typeof value === "function" && value.prototype instanceof Error
       ? [[name, value as ErrorClass] as const]

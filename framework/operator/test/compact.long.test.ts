@@ -1,4 +1,5 @@
-import { Command, compactGroup, Replicated, stateMachine } from "lockstep"
+import { Command, Replicated, stateMachine } from "lockstep"
+import { compactGroup } from "lockstep/admin"
 import { expect, it } from "vitest"
 import { HostGroup } from "../../../test/groups/hosts.ts"
 

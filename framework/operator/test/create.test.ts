@@ -3,8 +3,6 @@ import { openConnection } from "@lockstep/nats"
 import { jetstreamManager } from "@nats-io/jetstream"
 import {
   connect,
-  createGroup,
-  type CreateGroupOptions,
   GroupMismatch,
   host,
   type HostEvent,
@@ -12,6 +10,7 @@ import {
   stateMachine,
   UnsafeSetting,
 } from "lockstep"
+import { createGroup, type CreateGroupOptions } from "lockstep/admin"
 import { type Server, startServer } from "lockstep/develop"
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
 import { tallyOf } from "../../runtime/test/tally.ts"

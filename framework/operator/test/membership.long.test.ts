@@ -1,15 +1,7 @@
 import { digest, encodePeerReport, Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { openConnection, readRosterFromStreamMetadata, appendRosterChange } from "@lockstep/nats"
-import {
-  changeMembership,
-  connect,
-  type Host,
-  host,
-  type HostEvent,
-  MarginTooSmall,
-  MembershipConflict,
-  stateMachine,
-} from "lockstep"
+import { connect, type Host, host, type HostEvent, stateMachine } from "lockstep"
+import { changeMembership, MarginTooSmall, MembershipConflict } from "lockstep/admin"
 import { type Server, startServer } from "lockstep/develop"
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
 import { actors, Counter } from "../../runtime/test/actors.ts"

@@ -1,4 +1,5 @@
-import { changeMembership, erasureCoded, stateMachine } from "lockstep"
+import { erasureCoded, stateMachine } from "lockstep"
+import { changeMembership } from "lockstep/admin"
 import { expect, it, vi } from "vitest"
 import { HostGroup } from "../../../test/groups/hosts.ts"
 import { tallyOf } from "../../runtime/test/tally.ts"

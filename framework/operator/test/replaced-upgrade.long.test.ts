@@ -1,4 +1,5 @@
-import { changeMembership, Replicated, stateMachine, upgradeSchema } from "lockstep"
+import { Replicated, stateMachine } from "lockstep"
+import { changeMembership, upgradeSchema } from "lockstep/admin"
 import { expect, it, vi } from "vitest"
 import { HostGroup } from "../../../test/groups/hosts.ts"
 import { tallyOf } from "../../runtime/test/tally.ts"

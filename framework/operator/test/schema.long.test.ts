@@ -1,6 +1,6 @@
 import { GroupName, Partition } from "@lockstep/core"
 import { openConnection, appendSchemaUpgrade } from "@lockstep/nats"
-import { SchemaConflict, UpgradeRefused, UpgradeUnfinished } from "lockstep"
+import { SchemaConflict, UpgradeRefused, UpgradeUnfinished } from "lockstep/admin"
 import { describe, expect, it, vi } from "vitest"
 import { Clerk, Tally, TallyOfTenths, upgrades } from "./upgrades.ts"
 

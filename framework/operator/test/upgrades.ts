@@ -10,8 +10,8 @@ import {
   type HostEvent,
   Replicated,
   stateMachine,
-  upgradeSchema,
 } from "lockstep"
+import { upgradeSchema } from "lockstep/admin"
 import { type Server, startServer } from "lockstep/develop"
 import { afterEach, beforeEach } from "vitest"
 

@@ -1,5 +1,4 @@
 import { inspect } from "node:util"
-import { printableLines } from "lockstep"
 import type { FailedRequest, GatewayOptions } from "./options.ts"
 import { Refusal } from "./problem.ts"
 
@@ -32,4 +31,14 @@ function logFailures(): FailureListener {
       printableLines(`lockstep gateway: ${subject}: ${isExpected ? error.message : inspect(error)}\n`),
     )
   }
+}
+
+/** Makes text safe for a terminal. Control characters become escapes such as `\u001b`, except line breaks and tabs. */
+function printableLines(text: string): string {
+  return text
+    .replaceAll("\r\n", "\n")
+    .replaceAll(
+      /(?![\n\t])[\p{Cc}\p{Cs}\p{Bidi_Control}\u2028\u2029]/gu,
+      (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, "0")}`,
+    )
 }

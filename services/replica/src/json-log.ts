@@ -1,5 +1,5 @@
 import type { Writable } from "node:stream"
-import { printableLines } from "lockstep"
+import { printableLines } from "./text.ts"
 
 /** Limit on buffered log output. Lines written while the buffer exceeds it are dropped. */
 const BUFFERED_BYTES_MAX = 1024 * 1024

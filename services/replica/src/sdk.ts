@@ -3,7 +3,7 @@ import { hostname } from "node:os"
 import { diag, DiagLogLevel, type Span, trace } from "@opentelemetry/api"
 import { envDetector, type Resource, resourceFromAttributes } from "@opentelemetry/resources"
 import type { ReadableSpan, SpanProcessor } from "@opentelemetry/sdk-trace"
-import { printableLines } from "lockstep"
+import { printableLines } from "./text.ts"
 import { addProcessor, registeredProvider } from "./tracer-provider.ts"
 
 /** The process that exports telemetry. A gateway has no `replica`. */

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import type { Random } from "@lockstep/testing"
-import { handOver } from "lockstep"
+import { handOver } from "lockstep/admin"
 import { NAMES, type Primary, type Site } from "./site.ts"
 
 /**

@@ -14,7 +14,7 @@ import {
   startCluster,
   startServer,
 } from "@lockstep/nats"
-import { createGroup as create } from "lockstep"
+import { createGroup as create } from "lockstep/admin"
 import { type Entry, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { jetstreamManager } from "@nats-io/jetstream"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"

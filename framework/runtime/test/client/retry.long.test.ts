@@ -2,7 +2,6 @@ import { type Server, startServer } from "@lockstep/nats"
 import {
   Command,
   connect,
-  createGroup,
   type Host,
   host,
   NoQuorum,
@@ -10,6 +9,7 @@ import {
   primaryBackup,
   Replicated,
 } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest"
 import { Counter } from "../actors.ts"
 import { caughtUp } from "../../../../test/groups/hosts.ts"

@@ -8,13 +8,13 @@ import {
   type Client,
   Command,
   connect,
-  createGroup,
   type Host,
   host,
   type HostEvent,
   Replicated,
   UnknownGroup,
 } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { develop, type Server, startServer } from "lockstep/develop"
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
 import { caughtUp, HostGroup } from "../../../../test/groups/hosts.ts"

@@ -2,7 +2,7 @@ import { closeSync, globSync, mkdtempSync, openSync, readFileSync, rmSync, write
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 import { openConnection, startCluster, readStreamState } from "@lockstep/nats"
-import { createGroup } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { expect, it, onTestFinished, vi } from "vitest"
 import type { HostEvent } from "../../src/reports/host-event.ts"
 import { LogStatusPoller } from "../../src/host/log-watch.ts"

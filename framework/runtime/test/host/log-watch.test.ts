@@ -2,7 +2,7 @@ import { closeSync, globSync, mkdtempSync, openSync, readSync, rmSync, writeSync
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { openConnection } from "@lockstep/nats"
-import { createGroup } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { startServer } from "lockstep/develop"
 import { describe, expect, it } from "vitest"
 import type { HostEvent } from "../../src/reports/host-event.ts"
