@@ -81,6 +81,23 @@ it("builds TypeScript into a release that needs only Node, and is the same in an
   expect(await evaluate((await build(here)).folder, "Class.name")).toBe("Counter")
 })
 
+it("keeps the classes of a release with another version of Lockstep, byte for byte", async () => {
+  using project = await projectWith({})
+  const { id, folder } = await build(project)
+  await writeManifest(project, { actors: `.lockstep/releases/${id}/actors.js` })
+  expect((await build(project)).id).toBe(id)
+
+  const module = `${readFileSync(join(folder, "actors.js"), "utf8")}\n// as another bundler wrote it`
+  const lockstep = "node_modules/lockstep/package.json"
+  const installed = JSON.parse(readFileSync(join(folder, lockstep), "utf8"))
+  project.write(`.lockstep/releases/${id}/actors.js`, module)
+  project.write(`.lockstep/releases/${id}/${lockstep}`, JSON.stringify({ ...installed, version: "0.2.0" }))
+  const next = await build(project)
+  expect(readFileSync(join(next.folder, "actors.js"), "utf8")).toBe(module)
+  expect(JSON.parse(readFileSync(join(next.folder, lockstep), "utf8"))).toEqual(installed)
+  expect(await evaluate(next.folder, "new Class().add(1)")).toBe("112")
+})
+
 it("copies a package that reads its own files, with the versions that it depends on", async () => {
   using project = await projectWith({
     "src/node_modules/fees/package.json": '{ "name": "fees", "dependencies": { "left": "1", "unit": "2" } }',

@@ -1,14 +1,16 @@
 import { execFile } from "node:child_process"
 import { mkdtempSync, rmSync, symlinkSync, mkdirSync } from "node:fs"
 import { tmpdir } from "node:os"
-import { join, resolve } from "node:path"
+import { dirname, join, resolve } from "node:path"
 import { promisify, stripVTControlCharacters } from "node:util"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
+import { isBundle } from "@lockstep/replica-service/release"
 import { isExportWanted, otelVariablesOf } from "@lockstep/replica-service/telemetry"
 import { readAvailableSecrets } from "../manifest/environment.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { printStderr } from "../subcommand.ts"
 import { type Application, bundleApplication } from "./application.ts"
+import { applicationOfRelease } from "./earlier/application.ts"
 import { digestOfFiles, type FileSet, jsonFile, writeFiles } from "./file-set.ts"
 import { bundleFramework, isTelemetrySdkInstalled, PACKAGE_FOLDER, TELEMETRY_SDK } from "./framework.ts"
 
@@ -116,7 +118,8 @@ export async function writeTemporaryBundle(manifest: Manifest): Promise<string> 
 
 async function compile(manifest: Manifest): Promise<Application> {
   try {
-    return await bundleApplication(resolve(manifest.folder, manifest.actors))
+    const module = resolve(manifest.folder, manifest.actors)
+    return isBundle(module) ? applicationOfRelease(dirname(module)) : await bundleApplication(module)
   } catch (cause) {
     const { errors = [cause] } = cause as { errors?: ReadonlyArray<unknown> } // the bundler collects its errors
     throw invalidModule(

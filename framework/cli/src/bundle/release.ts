@@ -1,10 +1,12 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs"
 import { dirname, join, resolve } from "node:path"
+import { LOCKSTEP_VERSION } from "@lockstep/nats"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import { importActorsModule, isBundle } from "@lockstep/replica-service/release"
 import { withClassEnvironment } from "../manifest/environment.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import type { ReleaseDescription } from "./assembly.ts"
+import { lockstepOfRelease } from "./earlier/application.ts"
 import { makePublicFolder, writeFolderOnce } from "./file-set.ts"
 
 /** A folder with the classes, their packages and Lockstep's programs. It needs only Node, and never changes. */
@@ -28,12 +30,13 @@ export const RELEASE_PATHS = {
 
 /**
  * Builds the manifest's classes into `.lockstep/releases/<id>`. The same sources and packages give the same id
- * in any folder. If the manifest names the module of a release, returns that release.
+ * in any folder. If the manifest names the module of a release, returns that release. If that has another
+ * version of Lockstep, builds one with the same module and this version.
  */
 export async function buildRelease(manifest: Manifest): Promise<Release> {
   const module = resolve(manifest.folder, manifest.actors)
   const named = isBundle(module) ? readRelease(dirname(module)) : undefined
-  if (named !== undefined) return named
+  if (named !== undefined && lockstepOfRelease(named.folder).version === LOCKSTEP_VERSION) return named
   const { assembleRelease, checkSelfContained } = await import("./assembly.ts")
   const { id, files } = await assembleRelease(manifest)
   const folder = releaseFolderOf(manifest, id)
