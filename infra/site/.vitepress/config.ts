@@ -17,7 +17,7 @@ export default defineConfig({
   title: "Lockstep",
   description: "Replicated actors for TypeScript services",
   srcDir: root,
-  srcExclude: ["{framework,samples,services,test}/**", "infra/!(grafana)/**", "!(README).md"],
+  srcExclude: ["{framework,samples,services,test}/**", "infra/!(grafana)/**", "!(README|CHANGELOG).md"],
   outDir: join(root, ".cache/site"),
   cacheDir: join(root, ".cache/site-build"),
   head: [["style", {}, WIDE_CODE]],

@@ -61,8 +61,7 @@ export interface RunStatus {
   /** The result of a completed run. */
   readonly result?: unknown
   /**
-   * The error of a run that has ended otherwise. `isDefect` and `isException` are true as in an ActorError, unless
-   * an earlier version began the run.
+   * The error of a run that has ended otherwise. `isDefect` and `isException` are true as in an ActorError.
    */
   readonly error?: {
     readonly code: string

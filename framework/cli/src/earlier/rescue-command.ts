@@ -19,4 +19,4 @@ export const rescueCommand = Command.make(
     const { rescueActors } = await import("./rescue.ts")
     await rescueActors({ ...flags, timeoutMs: 1000 * timeout })
   }),
-).pipe(Command.withDescription("Rebuild the actors that Lockstep 0.2.0 has erased, as lines for import."))
+).pipe(Command.withDescription("Rebuild erased actors from the log, as lines for import."))

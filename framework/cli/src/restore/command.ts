@@ -23,7 +23,7 @@ export const restoreCommand = Command.make(
     ),
     acceptErasure: switchFlag(
       "accept-erasure",
-      "With --replace: delete the logs although the archive lacks actors that Lockstep 0.2.0 has erased",
+      "With --replace: delete the logs although the archive lacks erased actors, which lockstep rescue could rebuild",
     ),
     otherKeys: switchFlag("other-keys", "Restore an archive of a deployment that had another authority key"),
     fromReplicas: switchFlag(

@@ -50,7 +50,7 @@ export interface TruncatedLog {
  * because purging can destroy a log. If you do trust the replicas with it, set their `truncateMarginEntries`
  * option and they truncate the log automatically.
  *
- * Until a state machine has finished its upgrade from Lockstep 0.2.0 or earlier, the function also searches it for
+ * If a state machine may have erased actors that its replicas have yet to save, the function also searches it for
  * erased actors, on the subjects `status.>` and `transfer.>`. If it finds one or cannot search, it reports an `obstacle`.
  *
  * Rejects with LogUnavailable (some logs may have been truncated), ServerTooOld, UnknownGroup or
