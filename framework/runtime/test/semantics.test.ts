@@ -10,7 +10,7 @@ import { expect, it, onTestFinished } from "vitest"
 import { z } from "zod"
 import { ActorError } from "@lockstep/core"
 import { changeOutbox } from "@lockstep/operator"
-import { caughtUp, HostGroup } from "../../../test/groups/hosts.ts"
+import { HostGroup } from "../../../test/groups/hosts.ts"
 
 // The fixture is a log of Lockstep 0.0.2, without checkpoints. An older caller paid −500, a query created an
 // actor, and payAndLog(10) ran three times under one idempotency key. The replicas had this state digest:
