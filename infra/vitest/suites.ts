@@ -11,7 +11,7 @@ const LONG_SUITES = {
   chaos: /^test\/chaos\//,
   "end-to-end": /^test\/(e2e|manual|clients)\//,
   operations: /\/unfinished\./,
-  upgrade: /upgrade|changed-|removed-class|rolling-restart|\/(build|schema)\./,
+  upgrade: /^test\/releases\/|upgrade|changed-|removed-class|rolling-restart|\/(build|schema)\./,
   recovery:
     /backup\.|\/data[.-]|rebuild|recovery|rescue|checkpoints|compact|truncate|disks|election|stuck|fatal/,
   scaling: /split|placement|membership|move|replace-replica|rebalance|sites/,
@@ -34,6 +34,7 @@ export const CHOSEN = {
     "test/conformance/conformance.long.test.ts",
     "test/integration/upgrade.long.test.ts",
     "test/manual/examples.long.test.ts",
+    "test/releases/archives.long.test.ts",
     "test/simulation/regressions.long.test.ts",
     "test/simulation/sampled-mutation.long.test.ts",
   ],
