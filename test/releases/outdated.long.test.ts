@@ -63,7 +63,7 @@ describe.each([
     const r0 = old.start("r0")
     // In a state machine, the log's active build already keeps the replica from executing.
     if (mode === "stateMachine") await expectEvent(r0, { event: "waits" })
-    else for (const peer of [r1, r2]) await expectEvent(peer, { event: "outdated-replica", replica: "r0" })
+    else for (const peer of [r1, r2]) await expectEvent(peer, { event: "outdated-replica", peer: "r0" })
 
     // Each client of a merging mode chooses its own replica, so several clients call.
     for (const key of ["a", "b", "c", "d", "e", "f"]) {
