@@ -196,7 +196,7 @@ describe("the install script, step by step", () => {
 
   it("keeps the five newest releases, and the one in use", async () => {
     const running = workingFolderOf(a, "replica-r0")
-    a.run(`touch -d 2001-01-01 ${running}`)
+    a.run(`touch -d 2000-01-01 ${running}/../* && touch -d 2001-01-01 ${running}`)
     a.run(
       `cd ${running}/..; for i in 1 2 3 4 5; do mkdir 000000000000000$i; touch -d 201$i-01-01 000000000000000$i; done`,
     )
