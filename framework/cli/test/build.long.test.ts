@@ -96,6 +96,10 @@ it("keeps the classes of a release with another version of Lockstep, byte for by
   expect(readFileSync(join(next.folder, "actors.js"), "utf8")).toBe(module)
   expect(JSON.parse(readFileSync(join(next.folder, lockstep), "utf8"))).toEqual(installed)
   expect(await evaluate(next.folder, "new Class().add(1)")).toBe("112")
+  expect(await project.run("upgrade", "--release", id)).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining("runs Lockstep 0.2.0"),
+  })
 })
 
 it("copies a package that reads its own files, with the versions that it depends on", async () => {

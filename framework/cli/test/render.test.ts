@@ -226,6 +226,14 @@ describe("the servers' image", () => {
     expect(parse(project.read("deploy/compose/compose.yaml")).services["server-n0"].image).toBe(rendered)
   })
 
+  it("is not in the truncation service's manifest, which the previous release may read", async () => {
+    using project = new Rendering()
+    await project.prepare({ log: { servers: three("n") } })
+    project.render("compose")
+    const copies = globSync("deploy/**/lockstep.yaml", { cwd: project.folder })
+    expect(copies.map((path) => parse(project.read(path)).log.image)).toEqual([undefined])
+  })
+
   it.each(["nats:2.15.3-alpine", "nats:2.16.0", "nats:alpine", "nats:2.16-alpine", "$(id):2.16.0-alpine"])(
     "%s is refused",
     async (image) => {

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from "node:util"
-import { encodeState, isLegacyState, OpaqueValue } from "@lockstep/core"
+import { encodeState, isPlainTree, OpaqueValue } from "@lockstep/core"
 import { stringifyJson } from "@lockstep/runtime/dynamic"
 import { BadValue, type Fields, fieldsOfJson, type JsonFields, jsonOfFields } from "./value.ts"
 
@@ -10,7 +10,7 @@ import { BadValue, type Fields, fieldsOfJson, type JsonFields, jsonOfFields } fr
 export function annotationsOf(fields: Fields, json: JsonFields): { values?: true; exact?: string } {
   if (Object.values(fields).every((value) => typeof value !== "object" || value === null)) return {}
   const state = encodeState(fields)
-  if (isLegacyState(state)) return {}
+  if (isPlainTree(state)) return {}
   return givesState(state, {}, json) ? { values: true } : { exact: state.toString("base64") }
 }
 

@@ -4,7 +4,7 @@ import {
   encode,
   encodeState,
   InvalidArgument,
-  isLegacyState,
+  isPlainTree,
   Table,
   Unsupported,
 } from "@lockstep/core"
@@ -170,14 +170,14 @@ export class RowCheck {
       throw new BadValue(
         `the fields take ${formatBytes(state.length)}, but the limit is ${formatBytes(OPERATOR_STATE_BYTES_MAX)}`,
       )
-    const isLegacy = isLegacyState(state)
-    if (declared.merges && !isLegacy) checkTrees(fields)
+    const isPlain = isPlainTree(state)
+    if (declared.merges && !isPlain) checkTrees(fields)
     const call: OperatorCall = [options.overwrite ? "overwrite" : "create", state, version]
     checked.push([line, index, key, encode(call)])
     if (sizes.length > 0 && version > 0 && version < declared.version)
       return ask(migratedFields(target, { key, version, fields }).then((present) => list(present ?? fields)))
     list(fields)
-    if (isUnchecked || declared.merges || !isLegacy)
+    if (isUnchecked || declared.merges || !isPlain)
       ask(target.send(key, encode(["check", state, version] satisfies OperatorCall)))
   }
 

@@ -149,6 +149,7 @@ function manifestCopy(path: string, manifest: Manifest, actors: string): Rendere
     tls,
     ...rest
   } = manifest
-  const settings = { ...rest, replicas: firstWorkersOf(manifest) }
+  // Only rendering needs the servers' image, and the previous version of Lockstep refuses that setting.
+  const settings = { ...rest, log: { ...rest.log, image: undefined }, replicas: firstWorkersOf(manifest) }
   return yamlFile(path, { ...settings, actors, keys: ".", tls: tls && { ca: CA_FILE_NAME } })
 }

@@ -1,7 +1,9 @@
 import { join } from "node:path"
 import { defineActor } from "@lockstep/actor"
+import { LOCKSTEP_VERSION } from "@lockstep/nats"
 import { Failure } from "@lockstep/operator/text"
 import { Deployment, type Deployments } from "../deployment/deployment.ts"
+import { lockstepOfRelease } from "../bundle/earlier/application.ts"
 import { buildRelease, findRelease, ownRelease, type Release } from "../bundle/release.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { findProjectGaps, loadProject, type Project } from "../project/project.ts"
@@ -38,11 +40,19 @@ export async function openTarget(manifest: Manifest, options: TargetOptions): Pr
 
 function requireRelease(manifest: Manifest, id: string): Release {
   const release = findRelease(manifest, id)
-  if (release !== undefined) return release
+  if (release === undefined)
+    throw new Failure(
+      "usage",
+      `--release ${id} is not in ${join(manifest.folder, ".lockstep/releases")}. Nothing was changed.`,
+      "pass the name of a folder there, or check out that release's code and run lockstep upgrade without --release",
+    )
+  // The gate and the checks would use this version's execution rules, which are not those of the release.
+  const { version } = lockstepOfRelease(release.folder)
+  if (version.split(".", 2).join() === LOCKSTEP_VERSION.split(".", 2).join()) return release
   throw new Failure(
-    "usage",
-    `--release ${id} is not in ${join(manifest.folder, ".lockstep/releases")}. Nothing was changed.`,
-    "pass the name of a folder there, or check out that release's code and run lockstep upgrade without --release",
+    "refused",
+    `--release ${id} runs Lockstep ${version}, but this command is ${LOCKSTEP_VERSION}. Nothing was changed.`,
+    "to change the version of Lockstep, see docs/operating/upgrading-lockstep.md#going-back",
   )
 }
 

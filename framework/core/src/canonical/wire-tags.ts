@@ -24,8 +24,8 @@ export function wireTagsIn(reader: ByteReader): WireTags {
   }
 }
 
-/** Whether Lockstep 0.2.0 reads this well-formed state, which is then an ordinary tree. */
-export function isLegacyState(state: Uint8Array): boolean {
+/** Whether this well-formed state is an ordinary tree, with only the tags of the bare form. */
+export function isPlainTree(state: Uint8Array): boolean {
   for (const reader = new ByteReader(state); reader.remaining > 0;) {
     const tag = reader.byte()
     if (tag > ValueTag.Set) return false
