@@ -114,4 +114,4 @@ export class LogWriter implements AsyncDisposable {
   }
 }
 
-const CLIENT = ClientId("scribe--rqhmv")
+const CLIENT = ClientId("crqhmv-scribe")

@@ -112,7 +112,7 @@ export class StandalonePartition implements Disposable {
 }
 
 const REPLICA = ReplicaId("r0")
-const CLIENT = ClientId("bench--rqhmv")
+const CLIENT = ClientId("crqhmv-bench")
 /** The seq of the entry that opens the session. */
 const SESSION = SessionId(1)
 const LAST = ["the last one", "changed"] as const

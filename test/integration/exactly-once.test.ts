@@ -14,7 +14,7 @@ import { ProcessGroup } from "../groups/processes.ts"
 import { Ledger } from "./ledger.ts"
 import { ledgers } from "./load.ts"
 
-const client = ClientId("by-hand--rqhmv")
+const client = ClientId("crqhmv-by-hand")
 
 describe("a batch that is resent with the same number", () => {
   it("is not executed again, even after a log purge and a server restart", async () => {

@@ -81,7 +81,7 @@ export class NatsEventSource implements EventSource {
         listener?.handle({ _tag: "Reply", from, reply })
       }
       if (this.#contracts.admits(from)) deliver()
-      else this.#contracts.defer(from, deliver)
+      else this.#contracts.defer(from, (isAdmitted) => isAdmitted && deliver())
     })
   }
 

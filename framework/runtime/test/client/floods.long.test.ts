@@ -38,7 +38,7 @@ it("a hundred simultaneous requests for a result of megabytes get only a few rep
   const methods = [{ type: "test/Book", member: "print" }]
   /** Keyed by batch number. */
   const bytesOfVotes = new Map<number, number>()
-  connection.subscribe("vote.main.r0.intruder", (_, bytes) => {
+  connection.subscribe(`vote.main.r0.${intruder.client}`, (_, bytes) => {
     const { number } = decodeVoteStatement(decodeVote(bytes).statement)
     bytesOfVotes.set(number, (bytesOfVotes.get(number) ?? 0) + bytes.length)
   })
@@ -60,12 +60,12 @@ it("resending a batch with a result of megabytes does not exhaust the replicas' 
   const commands = Array.from({ length: 8 }, () => command({ args: encode([MIB - 100]) }))
   const batch = intruder.batch({ number: 20, methods: [{ type: "test/Book", member: "print" }], commands })
   let isHeard = false
-  connection.subscribe("vote.main.r0.intruder", (_, bytes) => {
+  connection.subscribe(`vote.main.r0.${intruder.client}`, (_, bytes) => {
     isHeard ||= decodeVoteStatement(decodeVote(bytes).statement).number === 30
   })
   const beforeKb = process.resourceUsage().maxRSS
-  for (let i = 0; i < 300; i++) connection.publish("cmd.main.0.client.intruder", batch)
-  connection.publish("cmd.main.0.client.intruder", intruder.batch({ number: 30 }))
+  for (let i = 0; i < 300; i++) connection.publish(`cmd.main.0.client.${intruder.client}`, batch)
+  connection.publish(`cmd.main.0.client.${intruder.client}`, intruder.batch({ number: 30 }))
   const heard = (): boolean => {
     connection.publish("ask.main.0.r0", encodeVoteRequest({ client, session, number: 30, wants: "bytes" }))
     return isHeard

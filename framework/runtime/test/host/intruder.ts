@@ -40,9 +40,9 @@ export interface Intruder extends AsyncDisposable {
 /** Connects an intruder and opens a valid session for it. */
 export async function intrude(servers: string): Promise<Intruder> {
   const connection = await openConnection({ servers, name: "intruder" })
-  const client = ClientId("intruder--rqhmv")
+  const client = ClientId("crqhmv-intruder")
   const append = async (payload: Uint8Array): Promise<number> => {
-    const ack = await connection.nats.request("cmd.main.0.client.intruder", payload, { timeout: 60_000 })
+    const ack = await connection.nats.request(`cmd.main.0.client.${client}`, payload, { timeout: 60_000 })
     return ack.json<{ readonly seq: number }>().seq
   }
   const session = SessionId(await append(CORE_ENTRIES.encode("Opening", { client, number: 0 })))

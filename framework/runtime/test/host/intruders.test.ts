@@ -140,7 +140,7 @@ describe("forged votes", () => {
   async function overheard(): Promise<ReadonlyMap<string, Uint8Array>> {
     const votes = new Map<string, Uint8Array>()
     const stop = intruder.connection.subscribe("vote.main.>", (subject, bytes) => {
-      if (!subject.endsWith(".intruder") && isVote(subject)) votes.set(subject, bytes)
+      if (!subject.endsWith(intruder.client) && isVote(subject)) votes.set(subject, bytes)
     })
     await intruder.connection.flush()
     await expectCorrectCalls(1)
@@ -222,12 +222,12 @@ describe("invalid vote requests", () => {
     const heard: Array<string> = []
     const stop = intruder.connection.subscribe("vote.main.r0.>", (subject) => {
       // Two votes decide a call, so r0's vote on the legitimate client's last call may still arrive.
-      if (subject.endsWith(".intruder") || subject.endsWith(".nobody")) heard.push(subject)
+      if (subject.endsWith(intruder.client) || subject.endsWith(".nobody")) heard.push(subject)
     })
     const { client: asking, session } = intruder
     await intruder.ask({ number: 1_000_000 })
     // Wait for the vote: a replica cannot reply before it has executed the command.
-    await expect.poll(() => heard, soon).toEqual(["vote.main.r0.intruder"])
+    await expect.poll(() => heard, soon).toEqual([`vote.main.r0.${asking}`])
     for (const ask of [
       { client: ClientId("nobody"), session, number: 1_000_000 },
       { client: asking, session: SessionId(999), number: 1_000_000 },
@@ -235,7 +235,7 @@ describe("invalid vote requests", () => {
       { client: asking, session, number: 1_000_000 },
     ])
       intruder.connection.publish("ask.main.0.r0", encodeVoteRequest({ ...ask, wants: "bytes" }))
-    await expect.poll(() => heard, soon).toEqual(["vote.main.r0.intruder", "vote.main.r0.intruder"])
+    await expect.poll(() => heard, soon).toEqual([`vote.main.r0.${asking}`, `vote.main.r0.${asking}`])
     stop()
   })
 })
@@ -295,7 +295,7 @@ describe("random bytes", () => {
     })
     const sound = (kind: string): readonly [subject: string, bytes: Uint8Array] => {
       const { client: asking, session } = intruder
-      if (kind === "entry") return ["cmd.main.0.client.intruder", intruder.batch({})]
+      if (kind === "entry") return [`cmd.main.0.client.${intruder.client}`, intruder.batch({})]
       if (kind === "ask")
         return ["ask.main.0.r2", encodeVoteRequest({ client: asking, session, number: 1, wants: "bytes" })]
       return kind === "vote" ? vote : ["peer.main.0.r0", report()]
