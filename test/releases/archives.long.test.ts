@@ -23,7 +23,8 @@ const versionsOf = (kind: Kind) =>
 /** The releases before 0.1.0 have neither messages nor backups. */
 const LINKED = versionsOf("signed").filter((version) => version !== "0.0.2")
 
-describe.concurrent("today's replicas", { timeout: 600_000 }, () => {
+// The tests run one by one. Several starved clusters spend the processor on elections and retries.
+describe("today's replicas", { timeout: 600_000 }, () => {
   it.each(versionsOf("modes"))("open every mode of a killed %s whole", async (version) => {
     await using archive = new Archive(version, "modes")
     await archive.startServer()

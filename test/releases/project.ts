@@ -123,7 +123,7 @@ export interface Report {
   readonly group: string
   readonly name: string
   readonly isReady: boolean
-  readonly events: ReadonlyArray<{ readonly event: string; readonly replica?: string }>
+  readonly events: ReadonlyArray<{ readonly event: string }>
   readonly partitions: ReadonlyArray<Pick<Lockstep.Host["status"][number], "stable" | "waits" | "term">>
 }
 
@@ -162,7 +162,7 @@ export class Replicas {
   }
 }
 
-const READY_MS_MAX = 120_000
+const READY_MS_MAX = 240_000
 
 async function end(child: ChildProcess, signal: NodeJS.Signals): Promise<void> {
   if (child.kill(signal)) await once(child, "exit")
