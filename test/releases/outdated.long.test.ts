@@ -61,9 +61,12 @@ describe.each([
     const [r1, r2] = [today.start("r1"), today.start("r2")]
     await Promise.all([r1.ready(), r2.ready()])
     const r0 = old.start("r0")
+    const outdated = { event: "outdated-replica", peer: "r0" }
     // In a state machine, the log's active build already keeps the replica from executing.
-    if (mode === "stateMachine") await expectEvent(r0, { event: "waits" })
-    else for (const peer of [r1, r2]) await expectEvent(peer, { event: "outdated-replica", peer: "r0" })
+    if (mode === "stateMachine") await expectEvent([r0], { event: "waits" })
+    // A backup talks only to the primary, which may be either replica.
+    else if (mode === "primaryBackup") await expectEvent([r1, r2], outdated)
+    else for (const peer of [r1, r2]) await expectEvent([peer], outdated)
 
     // Each client of a merging mode chooses its own replica, so several clients call.
     for (const key of ["a", "b", "c", "d", "e", "f"]) {
@@ -103,10 +106,11 @@ async function writeAndStop(old: Version): Promise<void> {
   await others.end("SIGTERM")
 }
 
-function expectEvent(replicas: Replicas, event: object): Promise<void> {
+/** Waits until one of these replicas has emitted the event. */
+function expectEvent(all: ReadonlyArray<Replicas>, event: object): Promise<void> {
   return vi.waitFor(async () => {
-    const [report] = await replicas.reports()
-    expect(report?.events).toContainEqual(expect.objectContaining(event))
+    const reports = await Promise.all(all.map((replicas) => replicas.reports()))
+    expect(reports.flat().flatMap(({ events }) => events)).toContainEqual(expect.objectContaining(event))
   }, soon)
 }
 
