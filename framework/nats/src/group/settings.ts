@@ -205,7 +205,7 @@ export async function readFsyncSettings(
     const request = JSON.stringify({ config: true, domain: connection.jetStreamDomain })
     const answers = await connection.nats.requestMany("lockstep.settings", request, {
       strategy: "stall",
-      maxWait: 1000,
+      maxWait: 10_000, // silence stops a replica in production, and servers are slow while they all start
       stall: 200,
     })
     for await (const answer of answers) {
