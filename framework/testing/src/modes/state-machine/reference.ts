@@ -21,7 +21,6 @@ import {
   decodeEnvelope,
   type Digest,
   type Entry,
-  encode,
   type Envelope,
   areClassVersionsEqual,
   callerNameOfClientId,
@@ -325,7 +324,7 @@ export class ReferenceExecutor {
       const { client: caller, session, number: first } = batch
       const position = { log: "log", seq, index, nowMs: this.#nowMs, caller, session, number: first + index }
       const output = this.#call({ definition, member, key }, command.args, position, trace)
-      answer.bytes += bytesOf(output ?? { threw: "Stuck" })
+      answer.bytes += encodeOutput(output ?? { threw: "Stuck" }, { definition, member, key }).length
       if (output === undefined) continue
       const executions = this.executions.get(id) ?? []
       this.executions.set(id, [...executions, { seq, index, member: member.name, key, output }])
@@ -524,22 +523,17 @@ function keyNameOf({ definition, key }: Target, payload: Uint8Array): string | u
   return "key" in sent ? JSON.stringify([definition.type, key, sent.key]) : undefined
 }
 
-function bytesOf(output: CallOutput): number {
-  return "returned" in output
-    ? 1 + encode(output.returned).length
-    : 1 + encode(output.threw).length + encode(output.data ?? null).length
-}
-
 function refusal(code: string, detail: string): DeliveryResult {
   return { actions: undefined, failure: undefined, outcome: failureOutcome(code, detail) }
 }
 
-/** Encodes the reply to a workflow's call. */
+/** Encodes a call's outcome as the replicas do. */
 function encodeOutput(output: CallOutput, { definition: { onError, values }, member }: Target): Uint8Array {
   if ("returned" in output) return encodeSettled({ value: output.returned }, undefined, values.wire)
   const writer = new ByteWriter(128)
   writeThrownErrorOutcome(writer, output.threw, output.data ?? null, values.wire)
-  if (onError !== "keep" || member.transaction !== undefined) markOutcomeRolledBack(writer, 0)
+  const isUndone = member.transaction !== undefined || (member.kind === "command" && onError !== "keep")
+  if (isUndone) markOutcomeRolledBack(writer, 0)
   return writer.take()
 }
 
