@@ -45,7 +45,7 @@ function unreadyReasonOf(
     (report) => (partitionReportIn(report, partition)?.build?.since ?? 0) > build.since,
   )
   return isLate
-    ? "is behind the other replicas: it has not yet processed the group's latest switch of code version (build)"
+    ? "is behind the other replicas: it has not yet processed the group's latest switch of code version (build). If it runs other code than they do, restart it with theirs"
     : undefined
 }
 

@@ -87,7 +87,7 @@ export class MessagingUnconfirmed extends Error {
     const why =
       silent.length > 0
         ? `${silent.join(", ")} did not answer`
-        : "all answered, but too few are executing a build with `messaging: true`"
+        : "all answered, but too few execute a build with `messaging: true`; they may wait for another build"
     const problem = `too few replicas of group ${group} have confirmed its messaging settings (${why})`
     super(
       `Messaging is not ready: ${problem}. ${isAppended ? "The change may still take effect." : "That group was not changed."} Check that its replicas run (lockstep status), then try again.`,

@@ -6,7 +6,7 @@ import {
   usesMessaging,
 } from "@lockstep/actor"
 import { type Build, digest, type Digest, EARLIER_CODE_PART, SEMANTICS_VERSION } from "@lockstep/core"
-import { packagesUnder, versionsBefore } from "./earlier/versions.ts"
+import { contentsUnder, packagesUnder, versionsBefore } from "./earlier/versions.ts"
 import { describeEngine } from "./engine.ts"
 import type { ModuleDependencies } from "./module-graph.ts"
 import { dependenciesOfClasses } from "./modules.ts"
@@ -54,7 +54,7 @@ export function describeBuild(
   const codeUnder = (version: number): Digest =>
     digestOf([
       ...[...partsUnder(version), ...classes].map((item) => JSON.stringify(item)),
-      ...files.map(([, contents]) => contents),
+      ...files.map((file) => contentsUnder(version, file)),
     ])
   const [machine, code] = [describeEngine(), codeUnder(semantics)]
   return {

@@ -2,6 +2,7 @@ import { existsSync, readFileSync } from "node:fs"
 import { isBuiltin } from "node:module"
 import { basename, join } from "node:path"
 import { digest } from "@lockstep/core"
+import { asBundledBefore, type DigestedFile } from "./earlier/versions.ts"
 import { type ModuleImport, type FileImports, importsOf } from "./imports.ts"
 import { ImportResolver } from "./resolver.ts"
 
@@ -11,7 +12,7 @@ import { ImportResolver } from "./resolver.ts"
  */
 export interface ModuleDependencies {
   /** Digests of the project's modules, workspace packages included, in breadth-first order. */
-  readonly files: ReadonlyArray<readonly [name: string, digest: string]>
+  readonly files: ReadonlyArray<DigestedFile>
   /**
    * Versions of the installed packages that the modules depend on, directly or indirectly, by package name.
    */
@@ -93,7 +94,7 @@ interface PackageUse {
 class ModuleGraph {
   /** Files to visit. Grows during the walk. */
   readonly #queue: Set<string>
-  readonly #files: Array<readonly [string, string]> = []
+  readonly #files: Array<DigestedFile> = []
   readonly #visitedPackages = new Set<string>()
   readonly #uses: Array<PackageUse> = []
   readonly #warnings = new Set<string>()
@@ -127,9 +128,10 @@ class ModuleGraph {
     const isScript = SCRIPT.test(path)
     // Line endings depend on the checkout, and mean nothing in these languages.
     const text = isScript || path.endsWith(".json") ? bytes.toString().replaceAll("\r\n", "\n") : undefined
-    const id = digest(text === undefined ? bytes : Buffer.from(text)).slice(0, 16)
-    this.#files.push([basename(path), id])
-    if (!isScript || text === undefined || text.startsWith(BUNDLE_HEADER)) return
+    const id = idOf(text ?? bytes)
+    const isBundle = text?.startsWith(BUNDLE_HEADER) === true
+    this.#files.push([basename(path), id, isBundle ? idOf(asBundledBefore(text)) : id])
+    if (!isScript || text === undefined || isBundle) return
     let found = parsed.get(path)
     if (found?.id !== id) parsed.set(path, (found = { id, ...importsOf(path, text) }))
     for (const problem of found.problems) this.#warn(path, problem)
@@ -206,6 +208,10 @@ function readManifest(path: string): Manifest {
  */
 function isPlatformSpecific({ os, cpu }: Manifest): boolean {
   return os !== undefined || cpu !== undefined
+}
+
+function idOf(contents: string | Buffer): string {
+  return digest(Buffer.from(contents)).slice(0, 16)
 }
 
 /**

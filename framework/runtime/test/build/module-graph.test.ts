@@ -30,6 +30,19 @@ function pack(name: string, manifest: object = {}, parent = "node_modules"): Fil
 }
 
 const MAIN = { "main.ts": `import "fees"\n` }
+
+it("gives a bundle the earlier digest of the same classes in a release of 0.2.0", () => {
+  const property =
+    "c < 3 ? target : desc === null ? desc = Object.getOwnPropertyDescriptor(target, key) : desc"
+  const fileOf = (helper: string, amount = 1) =>
+    walk({
+      "main.ts": `// Bundled by \`lockstep build\`.\nfunction __decorate() {\n${helper}\n}\nexport const fee = ${amount}`,
+    }).files[0]
+  const [, before] = fileOf(`\tvar c = arguments.length;\n\tvar r = ${property};\n\tvar d;`)!
+  const helper = `\tvar c = arguments.length, r = ${property}, d;`
+  expect(fileOf(helper)).toEqual(["main.ts", expect.not.stringContaining(before), before])
+  expect(fileOf(helper, 2)).not.toContain(before)
+})
 const FEES = pack("fees", { dependencies: { rates: "*" } })
 const namesOf = ({ files }: ModuleDependencies) => files.map(([name]) => name)
 

@@ -12,3 +12,22 @@ export function packagesUnder(
 ): ReadonlyArray<readonly [name: string, version: string]> {
   return [...all.packages].filter(([name]) => version > 2 || all.imported.has(name))
 }
+
+/** A file with the digest of its contents, and with that of the contents which the earlier bundler would have given it. */
+export type DigestedFile = readonly [name: string, digest: string, earlierDigest: string]
+
+/** Returns the digest of a file in a build. Releases up to version 4 were written by the earlier bundler. */
+export function contentsUnder(version: number, [, digest, earlierDigest]: DigestedFile): string {
+  return version > 4 ? digest : earlierDigest
+}
+
+/**
+ * Returns a bundle with the decorators' helper as the earlier bundler wrote it, which has the same meaning. For plain
+ * classes, that is the only difference between the two bundlers.
+ */
+export function asBundledBefore(bundle: string): string {
+  return bundle.replace(
+    /^\t(var c = arguments\.length), (r = c < 3 .* : desc), d;$/m,
+    "\t$1;\n\tvar $2;\n\tvar d;",
+  )
+}

@@ -38,3 +38,8 @@ export function readsWireForm(semantics: number): boolean {
 export function refusesOutdatedClients(semantics: number): boolean {
   return semantics >= 6
 }
+
+/** Whether a build has Lockstep 0.2.0 or earlier, which must not run again. */
+export function isOutdatedBuild(build: Build): boolean {
+  return semanticsVersionOf(build) < 5
+}
