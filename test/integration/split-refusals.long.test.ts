@@ -2,6 +2,7 @@ import { GroupName } from "@lockstep/core"
 import { openConnection } from "@lockstep/nats"
 import { changeOutbox, planSplit } from "@lockstep/operator"
 import type { ReplicationMode } from "@lockstep/replication"
+import { ask, STATUS } from "@lockstep/runtime"
 import {
   type ActorContext,
   Command,
@@ -68,6 +69,26 @@ it("a group with paused channels or a stopped replica is refused", async () => {
 
   await hosts[2]?.drain()
   expect(await verdictOn(2)).toMatch(/^unready: .*replica r2 does not respond/)
+})
+
+it("a replica that has missed the latest switch of builds is refused, although it executes", async () => {
+  const { hosts, connection, verdictOn } = await start()
+  const report = (
+    await ask(STATUS, { connection, group }, undefined, { replicas: ["r2"], timeoutMs: 30_000 })
+  ).get("r2")!
+  await hosts[2]?.drain()
+  let behind = 0
+  connection.subscribe("status.main", (_, id) => {
+    const partitions = report.partitions.map((one) => ({
+      ...one,
+      build: { ...one.build, since: one.build!.since - behind },
+    }))
+    const answer = { ...report, partitions, survey: Buffer.from(id).toString() }
+    connection.publish("status.main.r2", Buffer.from(JSON.stringify(answer)))
+  })
+  expect(await verdictOn(2)).toBe("accepted")
+  behind = 1
+  expect(await verdictOn(2)).toMatch(/^unready: .*replica r2 does not run the active build/)
 })
 
 it("a group with erasure-coded checkpoints is refused", async () => {
