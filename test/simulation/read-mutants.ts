@@ -21,7 +21,7 @@ export const READ_MUTANTS: ReadonlyArray<Mutant> = [
     find: "read.atLeast = this.#position",
     replace: "read.atLeast = 0",
     mode: "service",
-    seed: 2,
+    seed: 5,
     seedsMax: 500,
   },
   {

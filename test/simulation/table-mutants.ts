@@ -48,7 +48,7 @@ export const TABLE_MUTANTS: ReadonlyArray<Mutant> = [
     find: "requireFreeStack()",
     replace: "",
     ...IN_WORLDS,
-    seed: 4,
+    seed: 38,
   },
   {
     name: "checkpoint-captures-newer-page",
@@ -97,6 +97,6 @@ export const TABLE_MUTANTS: ReadonlyArray<Mutant> = [
     replace: "void id",
     ...IN_WORLDS,
     mode: "primary-backup",
-    seed: 0,
+    seed: 28,
   },
 ]

@@ -66,7 +66,7 @@ export const UPGRADE_MUTANTS: ReadonlyArray<Mutant> = [
     file: SCHEMA,
     find: "if (source !== OPERATOR_SOURCE) return",
     replace: "if (source.length === 0) return",
-    seed: 49,
+    seed: 85,
     seedsMax: 1500,
   },
 ]
