@@ -193,7 +193,9 @@ describe("a signed group", () => {
         LONG_TIMEOUT,
       )
     }
-    await group.expectMalformed(2 * 3)
+    // The server drops those messages. Once a later one is in the log, it has handled them all.
+    office.nats.publish("cmd.main.0.client.c", "")
+    await group.expectMalformed(3)
     expect(await group.counter.add()).toBe(2)
     expect(
       (await operator.nats.request("$JS.API.STREAM.INFO.LOG_main_0", "", LONG_TIMEOUT)).json(),
