@@ -1,4 +1,4 @@
-import { appendFileSync, cpSync, globSync } from "node:fs"
+import { appendFileSync, cpSync, globSync, readFileSync, writeFileSync } from "node:fs"
 import { basename } from "node:path"
 import { GroupName, Partition } from "@lockstep/core"
 import { openConnection, truncateLog, updateStream } from "@lockstep/nats"
@@ -27,9 +27,20 @@ export const actors = [{ name: "Old" }, { name: "New", values: [] }].map((option
 })`
 const REPLICAS = ["replica-r0", "replica-r1"]
 
+/** Lets the replicas stand in for those of 0.2.0. Today's execute a log of rules 4, but answer no call in it. */
+function answerUnderEarlierRules({ project }: Deployed): void {
+  const check = /(function readsWireForm\(semantics\) \{\s+return )semantics >= 5/
+  const files = globSync(project.path("deploy/**/lockstep/dist/**/*.js")).filter((file) =>
+    check.test(readFileSync(file, "utf8")),
+  )
+  expect(files).not.toEqual([])
+  for (const file of files) writeFileSync(file, readFileSync(file, "utf8").replace(check, "$1true"))
+}
+
 it("foresees, names and rescues an actor that execution rules 4 erase, and reports a salvage", async () => {
   await using bank = new Deployed(SOURCE)
   await bank.render()
+  answerUnderEarlierRules(bank)
   bank.supervisor.start()
   await bank.succeed("apply")
   await bank.supervisor.stop("replica-r2")

@@ -14,7 +14,7 @@ import { votingPartitionsOf } from "@lockstep/operator/earlier"
 import { collectGroupStatus } from "@lockstep/operator/readers"
 import { stateMachine } from "@lockstep/replication"
 import { erasedFilesIn, type HostEvent } from "@lockstep/runtime"
-import { expect, it } from "vitest"
+import { expect, it, vi } from "vitest"
 import { HostGroup } from "../../../test/groups/hosts.ts"
 import { findErasures, lineOf } from "../src/earlier/rescue.ts"
 import { RescueSources } from "../src/earlier/rescue-sources.ts"
@@ -33,6 +33,12 @@ class Account {
     this.months[3] = "closed"
   }
 }
+
+// The replicas stand in for those of 0.1.0. Today's execute a log of rules 3, but answer no call in it.
+vi.mock(import("../../replication/src/modes/state-machine/earlier/rules.ts"), async (original) => ({
+  ...(await original()),
+  readsWireForm: () => true,
+}))
 
 it("keeps the log of erased actors until replicas have copied it, and rebuilds them after a split or a restore", async () => {
   await using server = await startServer()
@@ -78,7 +84,7 @@ it("keeps the log of erased actors until replicas have copied it, and rebuilds t
   const errors: Array<unknown> = []
   const onEvent = (event: HostEvent) => event.event === "truncation-failed" && errors.push(event.error)
   for (const name of group.names) await group.start(name, { truncateMarginEntries: 0, onEvent })
-  await expect.poll(() => group.hosts.map(({ status }) => status[0]?.semantics), SOON).toEqual([5, 5, 5])
+  await expect.poll(() => group.hosts.map(({ status }) => status[0]?.semantics), SOON).toEqual([6, 6, 6])
   await expect.poll(() => errors[0], SOON).toContain("truncation waits for a copy")
   const truncate = async () => (await truncateLogs({ servers, mode, marginEntries: 0 }))[0]
   expect((await compactGroup({ servers, mode })).remains.join()).toContain("not truncated: it may have")
