@@ -37,10 +37,10 @@ it("gives a bundle the earlier digest of the same classes in a release of 0.2.0"
   const fileOf = (helper: string, amount = 1) =>
     walk({
       "main.ts": `// Bundled by \`lockstep build\`.\nfunction __decorate() {\n${helper}\n}\nexport const fee = ${amount}`,
-    }).files[0]
-  const [, before] = fileOf(`\tvar c = arguments.length;\n\tvar r = ${property};\n\tvar d;`)!
+    }).files.flat()
+  const [, before] = fileOf(`\tvar c = arguments.length;\n\tvar r = ${property};\n\tvar d;`)
   const helper = `\tvar c = arguments.length, r = ${property}, d;`
-  expect(fileOf(helper)).toEqual(["main.ts", expect.not.stringContaining(before), before])
+  expect(fileOf(helper)).toEqual(["main.ts", expect.not.stringContaining(String(before)), before])
   expect(fileOf(helper, 2)).not.toContain(before)
 })
 const FEES = pack("fees", { dependencies: { rates: "*" } })
