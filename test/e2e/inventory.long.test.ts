@@ -23,6 +23,7 @@ describe("sample", () => {
     for (const { acknowledged, lost, lossWindow, killed, failover, orphans, ...prefix } of trials) {
       expect(acknowledged).toBeGreaterThan(0)
       expect(failover.primary).not.toBe(killed)
+      expect(failover.term).toBeGreaterThan(1)
       expect(lost).toBeLessThanOrEqual(lossWindow)
       // The survivors are a prefix of the killed primary's acknowledged reservations.
       expect(prefix.firstLost ?? Infinity).toBeGreaterThan(prefix.lastKept ?? 0)
@@ -36,7 +37,7 @@ describe("sample", () => {
 interface Trial {
   readonly replication: string
   readonly killed: string
-  readonly failover: { readonly primary: string }
+  readonly failover: { readonly primary: string; readonly term: number }
   readonly acknowledged: number
   readonly lost: number
   readonly lossWindow: number

@@ -97,6 +97,6 @@ export const TABLE_MUTANTS: ReadonlyArray<Mutant> = [
     replace: "void id",
     ...IN_WORLDS,
     mode: "primary-backup",
-    seed: 28,
+    seed: 61,
   },
 ]

@@ -12,7 +12,7 @@ const NAMES = ["r0", "r1", "r2"]
 /** One primary's term, as logged by the replicas. */
 export interface Term {
   /** The term's number, starting at 1. */
-  readonly epoch: number
+  readonly term: number
   readonly primary: string
   /** The last position that the primary held when it was elected. */
   readonly position: number
@@ -88,14 +88,14 @@ export class Group implements AsyncDisposable {
     const lines = [...this.#replicas.values()].flatMap(({ log }) => log)
     const terms = lines
       .filter(({ event, primary }) => event === "reign" && primary !== undefined)
-      .map(({ epoch, primary, position, lossWindow }) => ({
-        epoch: Number(epoch),
+      .map(({ term, primary, position, lossWindow }) => ({
+        term: Number(term),
         primary: String(primary),
         position: Number(position),
         lossWindow: Number(lossWindow),
       }))
-    const byEpoch = new Map(terms.map((term) => [term.epoch, term]))
-    return [...byEpoch.values()].toSorted((a, b) => a.epoch - b.epoch)
+    const byNumber = new Map(terms.map((one) => [one.term, one]))
+    return [...byNumber.values()].toSorted((a, b) => a.term - b.term)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -30,10 +30,10 @@ function row(trial: Trial): string {
 
 function explain(trial: Trial): ReadonlyArray<string> {
   const { replication, killed, failover, askedAgain, recognised, gaveUp, orphans, broken } = trial
-  const { epoch, primary, position } = failover
+  const { term, primary, position } = failover
   const [example] = orphansOf(trial)
   return [
-    `  ${replication}: ${killed} was killed; ${primary} took over in term ${epoch} at position ${count(position)}.`,
+    `  ${replication}: ${killed} was killed; ${primary} took over in term ${term} at position ${count(position)}.`,
     `    ${verdict(trial)}`,
     `    Unknown outcomes: ${count(askedAgain)} retried (the carrier deduplicated ${count(recognised)} by ID), ${count(gaveUp)} abandoned.`,
     example === undefined

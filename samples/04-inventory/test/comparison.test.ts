@@ -9,7 +9,7 @@ function observations(changes: Partial<Observations>): Observations {
   return {
     replication: "asynchronous",
     killed: "r0",
-    terms: [{ epoch: 2, primary: "r1", position: 2, lossWindow: 2 }],
+    terms: [{ term: 2, primary: "r1", position: 2, lossWindow: 2 }],
     acknowledged,
     reserved: acknowledged,
     bookings: acknowledged.map(({ id }) => ({ id, asked: 1 })),

@@ -4,7 +4,7 @@ import { TermHistory } from "./term-history.ts"
 const term = (epoch: number, primary: string, position = 0, lossWindow = 0) => ({
   time: "",
   event: "reign",
-  epoch,
+  term: epoch,
   primary,
   position,
   lossWindow,

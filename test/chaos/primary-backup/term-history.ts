@@ -82,7 +82,7 @@ export class TermHistory {
 }
 
 function termOf(line: LogLine): Term | undefined {
-  const { epoch, primary, position, lossWindow } = line
+  const { term, primary, position, lossWindow } = line
   if (typeof primary !== "string") return undefined
-  return { epoch: Number(epoch), primary, position: Number(position), lossWindow: Number(lossWindow) }
+  return { epoch: Number(term), primary, position: Number(position), lossWindow: Number(lossWindow) }
 }
