@@ -179,7 +179,7 @@ describe("a signed project with a group of each mode", { timeout: 600_000 }, () 
   it("names an unreachable site, and fills an empty disk from its peers once the seeds are gone", async () => {
     await loseDisks(["replica-r2"])
     expect(
-      await bank.project.run("backup", "part.backup", "--group", "sites", "--timeout", "1"),
+      await bank.project.run("backup", "part.backup", "--group", "sites", "--timeout", "15"),
     ).toMatchObject({
       code: 3,
       stderr: expect.stringContaining("--without r2"),
