@@ -98,8 +98,13 @@ it.for([
   const [cursorOfFirstRelease, prefixed] = [start, `${start}\0${position}`].map((text) =>
     Buffer.from(text).toString("base64url"),
   )
-  for (const stored of [cursorOfFirstRelease, prefixed])
-    expect((await dynamic.keys("Meter", { cursor: stored })).keys).toHaveLength(13)
+  for (const stored of [cursorOfFirstRelease, prefixed]) {
+    const resumedPages = [await dynamic.keys("Meter", { cursor: stored })]
+    while (resumedPages.at(-1)?.cursor !== undefined)
+      // a slow page ends early
+      resumedPages.push(await dynamic.keys("Meter", { cursor: resumedPages.at(-1)?.cursor }))
+    expect([...pages, ...resumedPages].flatMap(({ keys }) => keys).toSorted()).toEqual(KEYS)
+  }
   for (const partitions of [2, 4]) {
     await Promise.all([splitGroup({ ...as("operator"), partitions, deadlineMs: 10_000 }), addToAll()])
     await addToAll()
