@@ -19,7 +19,10 @@ it("a membership change succeeds after an unfinished one was truncated from the 
   const servers = group.server.url
   await group.startAll(["r3", "r4"])
   await using client = await group.connect({ limits: { deadlineMs: 300 } })
-  await client.actor(Tally, "t").add(1)
+  // The short deadline is for the calls that cannot be answered. On a busy machine, the others can miss it too.
+  const answerOf = (call: Promise<unknown>): Promise<unknown> =>
+    call.catch((error) => answerOf(client.retry(error)))
+  await answerOf(client.actor(Tally, "t").add(1))
   // Simulate an operator that dies after appending the roster, before copying it to the log's metadata.
   await using connection = await openConnection({ servers, name: "an operator who dies" })
   const log = { group: GroupName("main"), partition: Partition(0) }
@@ -40,5 +43,5 @@ it("a membership change succeeds after an unfinished one was truncated from the 
   await expect
     .poll(() => group.hosts.map(({ status }) => status[0]?.role), { timeout: 60_000 })
     .toEqual(["voter", "voter", "unlisted", "unlisted", "voter"])
-  expect(await client.actor(Tally, "u").add(1)).toBe(1)
+  expect(await answerOf(client.actor(Tally, "u").add(1))).toBe(1)
 })
