@@ -21,7 +21,11 @@ it("a membership change succeeds after an unfinished one was truncated from the 
   await using client = await group.connect({ limits: { deadlineMs: 300 } })
   // The short deadline is for the calls that cannot be answered. On a busy machine, the others can miss it too.
   const answerOf = (call: Promise<unknown>): Promise<unknown> =>
-    call.catch((error) => answerOf(client.retry(error)))
+    call.catch((error) =>
+      /^(NoQuorum|Overloaded|OutcomeUnknown)$/.test(error.name)
+        ? answerOf(client.retry(error))
+        : Promise.reject(error),
+    )
   await answerOf(client.actor(Tally, "t").add(1))
   // Simulate an operator that dies after appending the roster, before copying it to the log's metadata.
   await using connection = await openConnection({ servers, name: "an operator who dies" })
