@@ -116,7 +116,8 @@ export type TransactionScope = "group" | "tag"
 /** The parts of a method that `@Workflow()` adds. */
 export interface WorkflowMethod {
   readonly version: number
-  readonly onFailure: "fail" | "suspend"
+  /** Undefined unless the method sets it. A run takes the default of the rules under which it has begun. */
+  readonly onFailure: "fail" | "suspend" | undefined
   /** The generator method. */
   readonly body: ActorMethod["implementation"]
   /** The schema of the run's result. */

@@ -101,7 +101,7 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     tableFields,
     hasTransactions: [...members.values()].some(({ transaction }) => transaction !== undefined),
     idempotencyPeriodMs: readIdempotencyPeriod(options, fail),
-    onError: options.onError ?? "keep",
+    onError: options.onError ?? "rollback",
     idempotencyKeys: options.idempotencyKeys ?? "per-caller",
     ...readMessaging(actorClass, options),
     declared: {
@@ -157,23 +157,23 @@ const CHOICES = [
   ["idempotencyKeys", "per-caller", "shared"],
 ] as const
 
-function readOptions(actorClass: ActorClass): ReplicatedOptions {
+type ClassOptions = ReplicatedOptions & { readonly version: number; readonly mode: Mode }
+
+function readOptions(actorClass: ActorClass): ClassOptions {
   const options: ClassMetadata | undefined = Reflect.getOwnMetadata(CLASS_METADATA_KEY, actorClass)
   const fail = (problem: string, remedy: string): never => {
     throw new DefinitionError({ actorClass: actorClass.name, problem, remedy })
   }
   if (options === undefined)
-    return fail(
-      "the class has no @Replicated decorator",
-      "Decorate the class with @Replicated({ name, version, mode })",
-    )
+    return fail("the class has no @Replicated decorator", "Decorate the class with @Replicated({ name })")
+  const { version = 1 } = options
   if (typeof options.name !== "string" || !NAME.test(options.name))
     fail(
       `the name ${JSON.stringify(options.name)} in @Replicated is invalid`,
       'Use up to 128 letters, digits, "/", ".", "_" or "-", starting with a letter, such as "bank/Account"',
     )
-  if (!Number.isSafeInteger(options.version) || options.version < 1)
-    fail(`version must be a positive integer, got ${String(options.version)}`, "Start with version: 1")
+  if (!Number.isSafeInteger(version) || version < 1)
+    fail(`version must be a positive integer, got ${String(version)}`, "Start with version: 1")
   if (options.group !== undefined && !(typeof options.group === "string" && GROUP.test(options.group)))
     fail(
       `the group ${JSON.stringify(options.group)} in @Replicated is invalid`,
@@ -185,11 +185,11 @@ function readOptions(actorClass: ActorClass): ReplicatedOptions {
       fail(`${JSON.stringify(value)} is not a valid value for ${option}`, `Use "${choices.join('" or "')}"`)
   }
   const own: unknown = Reflect.get(actorClass, "mode")
-  const mode = options.mode ?? own
+  const mode = options.mode ?? (isMode(own) ? own : options.defaultMode)
   if (!isMode(mode))
     return fail(
-      "the class has no replication mode",
-      'Add a mode to @Replicated, such as mode: stateMachine({ faults: 1, faultModel: "byzantine" })',
+      "the option `mode` is not a replication mode",
+      'Omit it, or call a function such as stateMachine({ faults: 1, faultModel: "byzantine" })',
     )
   if (isMode(own) && own !== mode)
     fail(
@@ -207,10 +207,10 @@ function readOptions(actorClass: ActorClass): ReplicatedOptions {
       `the class keeps state in ${privateField}, which Lockstep cannot read and so cannot save in a checkpoint`,
       "Store the state in a public field or a field with TypeScript's `private` modifier, not in a #private field or a WeakMap. #private methods are allowed",
     )
-  return { ...options, mode }
+  return { ...options, version, mode }
 }
 
-function readTableFields(actorClass: ActorClass, { mode }: ReplicatedOptions): ReadonlyArray<string> {
+function readTableFields(actorClass: ActorClass, { mode }: ClassOptions): ReadonlyArray<string> {
   const fields = tablesIn(newActor(actorClass)).map(([name]) => name)
   const [member] = fields
   if (member !== undefined && crdtAdapterOf(mode) !== undefined)
@@ -224,7 +224,7 @@ function readTableFields(actorClass: ActorClass, { mode }: ReplicatedOptions): R
 }
 
 function readIdempotencyPeriod(
-  { idempotencyPeriod, mode }: ReplicatedOptions,
+  { idempotencyPeriod, mode }: ClassOptions,
   fail: (problem: string, remedy: string) => never,
 ): number | undefined {
   if (idempotencyPeriod === undefined) return undefined
@@ -246,7 +246,7 @@ const IDEMPOTENCY_DAYS_MAX = 3660
 
 function readMessaging(
   actorClass: ActorClass,
-  { name, mode, messaging = false, expiresAfter }: ReplicatedOptions,
+  { name, mode, messaging = false, expiresAfter }: ClassOptions,
 ): Pick<ActorDefinition, "messaging" | "expiresAfterMs"> {
   const fail = (problem: string, remedy: string): never => {
     throw new DefinitionError({ actorClass: actorClass.name, problem, remedy })
@@ -279,7 +279,7 @@ function isMode(value: unknown): value is Mode {
 
 function readMethods(
   actorClass: ActorClass,
-  { name: type, mode, messaging = false }: ReplicatedOptions,
+  { name: type, mode, messaging = false }: ClassOptions,
   form: ValueForm,
 ): Pick<ActorDefinition, "members" | "helpers"> {
   const members = new Map<string, ActorMethod>()

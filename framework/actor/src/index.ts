@@ -18,6 +18,8 @@ export {
   Command,
   Query,
   Replicated,
+  type ReplicatedDecorator,
+  replicatedDecoratorOf,
   type ReplicatedOptions,
   Workflow,
   type WorkflowOptions,

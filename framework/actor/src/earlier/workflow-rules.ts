@@ -8,6 +8,8 @@ import { SITE_RULES, type SiteRules } from "../user-code.ts"
  */
 export interface WorkflowRules extends SiteRules {
   readonly version: number
+  /** The default of the option. */
+  readonly onFailure: "fail" | "suspend"
   /** Whether a stack overflow fails the run, whatever another branch catches. */
   readonly failsOnOverflow: boolean
   /** Whether the run's end tells Lockstep's failures from the errors of user code that have the same code. */
@@ -59,6 +61,7 @@ export function rulesOfNewRun(entry: WorkflowRules, definition: ActorDefinition 
 
 const WORKFLOW_RULES_3: WorkflowRules = {
   version: 3,
+  onFailure: "fail",
   hasAmbient: false,
   failsOnOverflow: false,
   separatesErrorCodes: false,
@@ -80,6 +83,7 @@ const WORKFLOW_RULES_3: WorkflowRules = {
 
 const WORKFLOW_RULES_4: WorkflowRules = {
   version: 4,
+  onFailure: "fail",
   hasAmbient: true,
   failsOnOverflow: true,
   separatesErrorCodes: true,
@@ -108,4 +112,4 @@ const WORKFLOW_RULES_5: WorkflowRules = {
   callsPrivateMethods: true,
 }
 
-export const CURRENT_WORKFLOW_RULES: WorkflowRules = { ...WORKFLOW_RULES_5, version: SEMANTICS_VERSION }
+export const CURRENT_WORKFLOW_RULES: WorkflowRules = { ...WORKFLOW_RULES_5, version: SEMANTICS_VERSION, onFailure: "suspend" }

@@ -112,6 +112,7 @@ export class WorkflowExecution implements ContextHost {
   /** The error with which the body has ended. Only for operators: its stack differs between replicas. */
   thrown: unknown
   readonly rules: WorkflowRules
+  readonly onFailure: WorkflowRules["onFailure"]
   /** Set if the run's arguments do not fit the workflow's present schemas. The execution must then not start. */
   readonly argumentsProblem: string | undefined
   /** Undefined if the rules of the entry leave the arguments as they were stored. */
@@ -164,7 +165,8 @@ export class WorkflowExecution implements ContextHost {
   ) {
     const workflow = member.workflow as WorkflowMethod // only workflows are executed
     this.#entryRules = entryRules
-    this.#maySuspend = workflow.onFailure === "suspend" && entryRules.rescuesRuns
+    this.onFailure = workflow.onFailure ?? run.rules.onFailure
+    this.#maySuspend = this.onFailure === "suspend" && entryRules.rescuesRuns
     this.#definition = definition
     this.#form = member.form
     this.#target = member.target

@@ -13,7 +13,7 @@ export function checkWorkflow(
   fail: (problem: string, remedy: string) => never,
 ): void {
   const { implementation, recorded, mode, messaging } = method
-  const { version = 1, onFailure = "fail", args } = recorded.options
+  const { version = 1, onFailure = "suspend", args } = recorded.options
   if (implementation.constructor.name !== "GeneratorFunction")
     fail(
       "a workflow must be a generator, and cannot be `async`",
@@ -42,7 +42,7 @@ export function asWorkflow(method: ActorMethod, { options }: MethodMetadata): Ac
     implementation: startRun,
     workflow: {
       version: options.version ?? 1,
-      onFailure: options.onFailure ?? "fail",
+      onFailure: options.onFailure,
       body: method.implementation,
       returns: method.returns,
     },

@@ -177,7 +177,7 @@ function memberOf(type: string, method: ActorDeclaration["methods"][number]): Ac
     lastParameter: "argument",
     implementation: () => undefined,
     ...(method.isWorkflow === true && {
-      workflow: { version: 1, onFailure: "fail" as const, body: () => undefined, returns: undefined },
+      workflow: { version: 1, onFailure: undefined, body: () => undefined, returns: undefined },
     }),
   }
 }

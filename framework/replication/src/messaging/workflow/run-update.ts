@@ -300,7 +300,7 @@ export class RunUpdate {
   }
 
   get #maySuspend(): boolean {
-    return this.#live.member.workflow?.onFailure === "suspend" && this.#around.rules.rescuesRuns
+    return this.#live.execution.onFailure === "suspend" && this.#around.rules.rescuesRuns
   }
 
   /** A cancelled run is to be undone, so no failure suspends it. */
