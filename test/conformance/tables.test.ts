@@ -100,19 +100,17 @@ describe.each(WITH_MESSAGING)("a table with %s", (_name, mode) => {
   })
 })
 
-it("a primary without a disk warns once when it evicts idempotency keys", async () => {
+it("a primary without a disk refuses new idempotency keys once they fill its budget", async () => {
   const Ledger = ledgerIn(WITH_MESSAGING.find(([, { traits }]) => traits.executes === "primary")![1])
-  const events: Array<HostEvent> = []
-  await using group = await HostGroup.start([Ledger], {
-    disks: false,
-    hosting: { onEvent: (event) => events.push(event) },
-  })
+  await using group = await HostGroup.start([Ledger], { disks: false })
   await using client = await group.connect()
-  for (let i = 0; i < 100; i++)
-    await client.actor(Ledger, "shop", { idempotencyKey: `${i}` }).receive(1, 60_000)
-  expect(events.filter(({ event }) => event === "idempotency-keys-evicted")).toMatchObject([
-    { type: "Ledger", detail: expect.stringMatching(/set idempotencyPeriod/) },
-  ])
+  const receive = (i: number) => client.actor(Ledger, "shop", { idempotencyKey: `${i}` }).receive(1, 60_000)
+  const first = await receive(0)
+  const fill = async () => {
+    for (let i = 1; i < 100; i++) await receive(i)
+  }
+  await expect(fill()).rejects.toMatchObject({ name: "Overloaded", message: /idempotencyPeriod/ })
+  expect(await receive(0)).toEqual(first)
 })
 
 it("a run's condition reads pages, and sees a change of one", async () => {

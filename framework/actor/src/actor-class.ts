@@ -17,7 +17,7 @@ export interface ActorDefinition {
   readonly actorClass: ActorClass
   readonly onError: "keep" | "rollback"
   readonly idempotencyKeys: "per-caller" | "shared"
-  /** The period for which an actor keeps every idempotency key. Undefined if the class sets none. */
+  /** The period for which an actor keeps every idempotency key. Undefined if the class sets none: it is then a day. */
   readonly idempotencyPeriodMs: number | undefined
   readonly messaging: boolean
   readonly values: ValueClasses
@@ -45,6 +45,10 @@ export interface ActorDefinition {
   readonly sentBytesMax: number
   /** Whether the idempotency keys that no longer fit into the actor's row move to its pages. If not, they are forgotten. */
   readonly archivesKeys: boolean
+  /** Whether a full actor without `idempotencyPeriod` forgets its oldest idempotency keys. If not, it refuses new ones. */
+  readonly evictsKeys: boolean
+  /** Whether a transaction fails if its code creates a promise, in which a callee's refusal could get lost. */
+  readonly refusesPromises: boolean
   /** Whether a query, or a command that was rolled back, leaves a new actor behind. */
   readonly isCreatedByAnyCall: boolean
   readonly siteRules: SiteRules
@@ -56,6 +60,8 @@ export interface ActorDefinition {
 export const FIXED_OPTIONS = {
   sentBytesMax: 64 * 1024 * 1024,
   archivesKeys: true,
+  evictsKeys: false,
+  refusesPromises: true,
   isCreatedByAnyCall: false,
   siteRules: SITE_RULES,
 } as const satisfies Partial<ActorDefinition>

@@ -28,7 +28,7 @@ export interface ExecutorParts extends ActorSurroundings {
   readonly admission: Admission
   /** The methods that have returned a promise, whether or not they are declared `async`. */
   readonly returningPromises: Set<ActorMethod>
-  /** The methods that have overflowed the stack, or left something other than data. Each of their calls gets a savepoint. */
+  /** The methods that have overflowed the stack, left something other than data, or failed on a draft. Each of their calls gets a savepoint. */
   readonly undone: Set<ActorMethod>
 }
 
@@ -80,6 +80,11 @@ export class Job {
 
   postponeRemaining(): void {
     this.#end = this.next
+  }
+
+  /** Makes a command run again before the next one. */
+  repeat(index: number): void {
+    this.#repeats = [index, ...(this.#repeats ?? [])]
   }
 
   takeRepeat(): number | undefined {

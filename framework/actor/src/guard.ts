@@ -23,7 +23,7 @@ import {
  * error is thrown inside the command. The caller receives an ActorError with the code `"Nondeterminism"`,
  * even if the command catches it. The replica's `actor-threw` event has the file and line of the call.
  *
- * Effect: The command fails. Its earlier changes are undone if the class has `onError: "rollback"`.
+ * Effect: The command fails. Its earlier changes are undone, unless the class has `onError: "keep"`.
  *
  * Remedy: Take time and randomness from the ActorContext. Do I/O in the caller, and pass the result as an
  * argument.
@@ -63,6 +63,11 @@ export const determinismGuard = {
     undoPatchesOfEarlierRealm()
     withoutFakeClock(patchGlobals)
     localiseStructuredClone()
+  },
+
+  /** Whether guarded code is running now. Its log lines and spans are written outside the guard. */
+  get isGuarding(): boolean {
+    return running !== undefined
   },
 
   enter(where: DescribeCommand, sources?: Ambient, rules?: ReadRules): void {

@@ -38,8 +38,8 @@ const ROW_BYTES_MAX = MIB
 const ROW_SHARE_KEPT = 0.9
 const ANSWER_BYTES_MAX = 64 * 1024
 
-/** The budgets of one actor's archive. The default covers an hour at 100 calls per second of 370 bytes each. */
-const ARCHIVE_BYTES_MAX = { byDefault: 128 * MIB, withPeriod: 1024 * MIB, inMemory: 4 * MIB } as const
+/** The budgets of one actor's archive. Only earlier execution rules evict. */
+const ARCHIVE_BYTES_MAX = { onDisk: 1024 * MIB, evicting: 128 * MIB, inMemory: 4 * MIB } as const
 
 /** The period, the budget and the storage of one actor's idempotency keys. */
 export interface KeyRetention {
@@ -54,16 +54,16 @@ export interface KeyRetention {
 }
 
 export function keyRetentionOf(
-  { idempotencyPeriodMs, mode, archivesKeys }: ActorDefinition,
+  { idempotencyPeriodMs, mode, archivesKeys, evictsKeys }: ActorDefinition,
   place: Pick<KeyRetention, "nowMs" | "pages"> & { readonly hasDisk: boolean },
 ): KeyRetention {
   const { nowMs, pages, hasDisk } = place
-  const onDisk =
-    idempotencyPeriodMs === undefined ? ARCHIVE_BYTES_MAX.byDefault : ARCHIVE_BYTES_MAX.withPeriod
+  const evicts = evictsKeys && idempotencyPeriodMs === undefined
+  const onDisk = evicts ? ARCHIVE_BYTES_MAX.evicting : ARCHIVE_BYTES_MAX.onDisk
   return {
     nowMs,
     periodMs: idempotencyPeriodMs ?? DEFAULT_PERIOD_MS,
-    whenFull: idempotencyPeriodMs === undefined ? "evict" : "refuse",
+    whenFull: evicts ? "evict" : "refuse",
     mayBeginArchive: archivesKeys,
     archiveBytesMax: hasDisk && mode.storage !== "shards" ? onDisk : ARCHIVE_BYTES_MAX.inMemory,
     pages,
@@ -159,15 +159,12 @@ export class IdempotencyCache {
     return oldest !== undefined && this.#bytes >= ROW_BYTES_MAX && !isExpired(oldest.atMs, retention)
   }
 
-  /**
-   * Caches the outcome of a call that was just executed, and removes expired entries. If the budget has cost an entry
-   * that had not expired, returns the age of the oldest one that was kept.
-   */
+  /** Caches the outcome of a call that was just executed, and removes expired entries. */
   add(
     { key, digest: callDigest, owner }: IdempotentCall,
     outcomeBytes: Uint8Array,
     retention: KeyRetention,
-  ): number | undefined {
+  ): void {
     const [all, { nowMs, pages }] = [this.#all, retention]
     this.#row = undefined
     this.#delete(key)
@@ -178,14 +175,13 @@ export class IdempotencyCache {
     this.#expireArchive(retention)
     if (this.#archive === undefined && !retention.mayBeginArchive) {
       this.#takeOldest(retention, retention.whenFull === "evict" ? 1 : Number.POSITIVE_INFINITY)
-      return undefined
+      return
     }
     const moved = this.#takeOldest(retention, this.#exceeds(1) ? ROW_SHARE_KEPT : 1)
-    if (moved.length === 0) return undefined
-    const grown = (this.#archive = withAnswers(this.#archive, pages, moved.map(archivedAnswerOf)))
-    if (retention.whenFull === "refuse") return undefined
-    this.#archive = archivedWithin(grown, pages, retention.archiveBytesMax)
-    return this.#archive === grown ? undefined : nowMs - oldestMsOf(this.#archive ?? grown)
+    if (moved.length === 0) return
+    this.#archive = withAnswers(this.#archive, pages, moved.map(archivedAnswerOf))
+    if (retention.whenFull === "evict")
+      this.#archive = archivedWithin(this.#archive, pages, retention.archiveBytesMax)
   }
 
   /** Removes the row's first entries while they are expired or exceed a share of its limits. Returns the unexpired ones. */

@@ -1,5 +1,8 @@
 import {
   type ByteWriter,
+  decodeOutcomes,
+  isException,
+  isSuccessOutcomeAtOffset,
   Unsupported,
   writeRefusedOutcome,
   readerOf,
@@ -18,6 +21,7 @@ import { NO_ACTIONS } from "./action-context.ts"
 import { type Ambient, determinismGuard } from "./guard.ts"
 import { argumentsOf } from "./idempotency.ts"
 import { outlet } from "./logger.ts"
+import { type Membrane, VIEW_ABORTED } from "./membrane.ts"
 import { type Action, isResultRead } from "./messaging.ts"
 import {
   RESULT_BYTES_MAX,
@@ -59,8 +63,8 @@ export class ActorMethodInvoker {
   mustUndo = false
   /** The pages for the tables of the actor whose call is running, and of its copies. */
   pages: ActorPages | undefined = undefined
-  /** The objects behind the views that the running call may return. They are much faster to encode. */
-  originals: ReadonlyMap<unknown, object> | undefined = undefined
+  /** Calls the running method. On a view, it also unwraps the result, because originals are much faster to encode. */
+  #callMethod = callMethod
   readonly #admission: Admission
   protected readonly context: CommandContext
   readonly #site: MethodSite
@@ -102,8 +106,25 @@ export class ActorMethodInvoker {
     writeResultTooLargeRefusal(writer, size)
   }
 
-  /** Reruns a call that has run before, without reporting its spans and errors again. */
-  rerun(
+  /** Like {@link run}, for an instance of `membrane`. Returns false if a view may be the cause of the outcome. */
+  runOnView(
+    membrane: Membrane,
+    ...[writer, method, resident, args, position]: Parameters<ActorMethodInvoker["run"]>
+  ): boolean {
+    const start = writer.length
+    this.#callMethod = (member, actor, passed) => membrane.unwrap(callMethod(member, actor, passed))
+    try {
+      this.run(writer, method, resident, args, position)
+    } finally {
+      this.#callMethod = callMethod
+    }
+    if (isSuccessOutcomeAtOffset(writer, start)) return true
+    const [outcome] = decodeOutcomes(writer.view().subarray(start), 1)
+    return outcome?._tag === "Threw" && !isException(outcome)
+  }
+
+  /** Runs a call again, with new arguments, because a run may change or keep them. */
+  runAgain(
     writer: ByteWriter,
     method: CalledMethod,
     resident: ResidentActor,
@@ -115,8 +136,13 @@ export class ActorMethodInvoker {
     const args = argumentsOf(sent)
     const refusal = this.#admission.validate(method, args)
     if (refusal !== undefined) return writeRefusedOutcome(writer, refusal.reason, refusal.detail)
+    this.run(writer, method, resident, args, position)
+  }
+
+  /** Like {@link runAgain}, but reports no spans, log lines or errors. */
+  rerun(...call: Parameters<ActorMethodInvoker["runAgain"]>): void {
     const reported = this.#uncaught.length
-    determinismGuard.silently(() => this.run(writer, method, resident, args, position))
+    determinismGuard.silently(() => this.runAgain(...call))
     this.#uncaught.length = reported
   }
 
@@ -166,6 +192,7 @@ export class ActorMethodInvoker {
 
   #reportError(method: CalledMethod, key: string, position: CommandPosition, error: unknown): void {
     if (position.transaction?.totals.hasFailed === true) return // the first failure has been reported
+    if (error === VIEW_ABORTED) return
     this.report({ target: method.member.target, seq: position.seq, error })
     outlet.report(() => position.observer?.threw?.(commandIdentityOf(method, key, position), error))
   }
@@ -195,9 +222,8 @@ export class ActorMethodInvoker {
     this.passContext(method, args)
     const ambient = this.ambientOf(method)
     if (this.#site.ambient !== ambient) this.#site.ambient = ambient
-    const value = runUserCode(this.#site, callMethod, member, resident.actor, args)
-    if (mayRunCode(value))
-      return this.#writeObject(writer, method, resident, position, this.originals?.get(value) ?? value)
+    const value = runUserCode(this.#site, this.#callMethod, member, resident.actor, args)
+    if (mayRunCode(value)) return this.#writeObject(writer, method, resident, position, value)
     this.context.end()
     this.actions = this.context.takeActions()
     writeOutcomeForReturnValue(writer, isResultRead(position.message) ? value : undefined)

@@ -43,3 +43,7 @@ function checkTables(
 export function undoneDetailOf({ message }: { readonly message: string }): string {
   return `the command was undone: ${message}`
 }
+
+export function queryChangedDetailOf({ name }: { readonly name: string }): string {
+  return `${name} is a query, and changed the actor: make it a command`
+}

@@ -62,8 +62,6 @@ export interface CommandObserver {
     actor: { readonly type: string; readonly key: string },
     write: { readonly isNew: boolean; readonly edited?: ReadonlyArray<string> },
   ): void
-  /** Receives an actor that has evicted unexpired idempotency keys. `keptMs` is the age of its oldest remaining key. */
-  evictedKeys?(actor: { readonly type: string; readonly key: string }, keptMs: number): void
   /**
    * Called before the batch at log position `seq` executes, even if the batch is not traced. `orderedMs` is
    * the time at which the log stored the batch, in milliseconds since the Unix epoch.

@@ -5,6 +5,7 @@ import type { ActorKeyAndArguments } from "./call.ts"
 import { CallRunner } from "./call-runner.ts"
 import type { CommandPosition } from "./context.ts"
 import { ActorMethodInvoker } from "./invoker.ts"
+import type { Membrane } from "./membrane.ts"
 import { tryReadOnly } from "./read-only-view.ts"
 import { ResidentActor } from "./resident-actor.ts"
 
@@ -45,12 +46,17 @@ export class QueryRunner {
     const refusal = this.#admission.decide(target, args, stored, undefined, position)
     if (refusal instanceof Refusal) return refuse(writer, refusal)
     const actor = stored ?? this.#runner.create(writer, target, call.key, position)?.actor
-    const read = (view: object, originals: ReadonlyMap<unknown, object>): void => {
-      this.#invoker.originals = originals
-      this.#invoker.run(writer, target, new ResidentActor(target.residents, call.key, view), args, position)
-    }
+    const read = (view: object, membrane: Membrane): boolean =>
+      this.#invoker.runOnView(
+        membrane,
+        writer,
+        target,
+        new ResidentActor(target.residents, call.key, view),
+        args,
+        position,
+      )
     const ended = actor && tryReadOnly(target.definition, actor, read, VIEW_READS_MAX)
-    return this.#invoker.takeUncaught().length === 0 && ended !== undefined && !position.needsEntry
+    return this.#invoker.takeUncaught().length === 0 && ended?.value === true && !position.needsEntry
   }
 }
 

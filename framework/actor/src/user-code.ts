@@ -34,9 +34,15 @@ export interface SiteRules {
   readonly guardsTemporal: boolean
   /** Whether `instanceof` compares the `static code` of an ActorError's subclass. */
   readonly comparesErrorCodes: boolean
+  /** Whether a table's range refuses a `limit` that is not a number. If not, null counts as 0. */
+  readonly checksRangeLimit: boolean
 }
 
-export const SITE_RULES: SiteRules = { guardsTemporal: true, comparesErrorCodes: true }
+export const SITE_RULES: SiteRules = {
+  guardsTemporal: true,
+  comparesErrorCodes: true,
+  checksRangeLimit: true,
+}
 
 /**
  * Calls `code` with the given arguments. This is the only way into user code, in every mode. Returns a

@@ -51,7 +51,7 @@ class Elsewhere extends Silent {}
 
 let script: (context: ActorContext) => void
 
-@Replicated({ name: "Order", version: 1, mode, messaging: true })
+@Replicated({ name: "Order", version: 1, mode, messaging: true, onError: "keep" })
 class Order extends Silent {
   @Query()
   look(context: ActorContext): void {

@@ -8,7 +8,7 @@ class Overdrawn extends Error {
   override readonly name = "Overdrawn"
 }
 
-@Replicated({ name: "bank/Account", version: 1, mode })
+@Replicated({ name: "bank/Account", version: 1, mode, onError: "keep" })
 class Account {
   balance = 0
   entries: Array<{ readonly at: number; readonly amount: number }> = []
@@ -277,7 +277,7 @@ describe("an async command", () => {
       const { digest } = stage
       await new Promise((resolve) => setTimeout(resolve, 5))
       expect(stage.digest).toBe(digest)
-      expect(stage.call(Disguised, "get")).toEqual(returned([5, []]))
+      expect(stage.call(Disguised, "get")).toEqual(returned([0, []]))
     }
   })
 })

@@ -140,15 +140,15 @@ describe("a class is rejected, with its name and a remedy,", () => {
     )
   })
 
-  it.each([0, -1, 1.5, Number.NaN, "1", undefined])("with the version %j", (version) => {
+  it.each([0, -1, 1.5, Number.NaN, "1", null])("with the version %j", (version) => {
     expect(definitionErrorOf(account({ version }))).toMatch(
       /^Account: version must be a positive integer, got .*\. Start/,
     )
   })
 
-  it.each([undefined, null, {}, { kind: 1 }])("with the mode %j", (none) => {
+  it.each([null, {}, { kind: 1 }])("with the mode %j", (none) => {
     expect(definitionErrorOf(account({ mode: none }))).toMatch(
-      /^Account: the class has no replication mode\. Add a mode to @Replicated/,
+      /^Account: the option `mode` is not a replication mode\. Omit it/,
     )
   })
 

@@ -17,7 +17,7 @@ const mode = {
   traits: { executes: "primary", decides: "primary", reads: ["linearizable", "bounded"] },
 } as const satisfies Mode
 
-@Replicated({ name: "Shelf", version: 1, mode })
+@Replicated({ name: "Shelf", version: 1, mode, onError: "keep" })
 class Shelf {
   items: Array<string> = []
   junk: unknown = null

@@ -8,7 +8,7 @@ import {
 } from "@lockstep/actor"
 import type { Outcome } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { type PagedStage, PrimaryStage, STAGES, StateMachineStage } from "./paged-stage.ts"
+import { type PagedStage, STAGES, StateMachineStage } from "./paged-stage.ts"
 import { mode, returned } from "./stage.ts"
 
 const HOUR_MS = 3_600_000
@@ -112,16 +112,11 @@ describe.each(STAGES.filter(([name]) => !name.includes("determinism")))(
       ])
     })
 
-    it("are evicted beyond their budget, oldest first, and then take no more room", () => {
+    it("are never evicted within their day by default", () => {
       const stage = create(merchantWith({ mode: coded }))
-      pay(stage, 1, 6000, 900)
-      const pages = stage.pages().length
-      pay(stage, 6001, 12_000, 900)
-      expect(stage.pages().length).toBeLessThan(1.05 * pages)
-      expect([...pay(stage, 14_000, 1, 900), ...pay(stage, 12_000, 1, 900)]).toEqual([
-        receipt(14_000, 900),
-        receipt(18_001, 900),
-      ])
+      const outcomes = pay(stage, 1, 100, 60_000)
+      expect(outcomes.at(-1)).toMatchObject({ reason: "Backlogged" })
+      expect(pay(stage, 1, 1, 60_000)).toEqual([receipt(1, 60_000)])
     })
 
     it("are never evicted within a class's period, which refuses new ones instead", () => {
@@ -159,19 +154,17 @@ describe("the pages of idempotency keys", () => {
     expect([stage.pages(), pay(stage, 2), pay(stage, 1)]).toEqual([[], [receipt(2)], [receipt(1002)]])
   })
 
-  it("warn of an eviction at a primary without a disk", () => {
-    const [stage, warnings] = [new PrimaryStage(Merchant), Array<unknown>()]
-    stage.request = { lacksDisk: true }
-    stage.observer = {
-      begin: () => expect.unreachable(),
-      runUntraced: (command) => command(),
-      evictedKeys: (actor, keptMs) => warnings.push({ ...actor, keptMs }),
-    }
-    pay(stage, 1, 70, 60_000)
-    expect(warnings).toEqual([])
-    stage.pass(5000)
-    pay(stage, 71, 20, 60_000)
-    expect(warnings[0]).toEqual({ type: "Merchant", key: "a", keptMs: 5000 })
+  it("are evicted beyond their budget under execution rules 5, and then take no more room", () => {
+    const stage = new StateMachineStage(merchantWith({ mode: coded }))
+    stage.stage.semantics = 5
+    pay(stage, 1, 6000, 900)
+    const pages = stage.pages().length
+    pay(stage, 6001, 12_000, 900)
+    expect(stage.pages().length).toBeLessThan(1.05 * pages)
+    expect([...pay(stage, 14_000, 1, 900), ...pay(stage, 12_000, 1, 900)]).toEqual([
+      receipt(14_000, 900),
+      receipt(18_001, 900),
+    ])
   })
 })
 

@@ -20,7 +20,7 @@ const once: Mode = {
 const DAY_MS = 24 * 3_600_000
 
 const accountOf = (mode: Mode) => {
-  @Replicated({ name: "Account", version: 1, mode })
+  @Replicated({ name: "Account", version: 1, mode, onError: "keep" })
   class Account {
     euros = 0
 

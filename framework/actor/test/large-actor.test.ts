@@ -26,7 +26,7 @@ const LATER = {
   timer: (work: () => void) => setImmediate(work),
 }
 
-@Replicated({ name: "Room", version: 1, mode, values, onError: "rollback" })
+@Replicated({ name: "Room", version: 1, mode, values })
 class Room {
   items: Array<object> = []
 
@@ -69,11 +69,6 @@ class Room {
     let count = 0
     for (; turns.pop() === null; count++) this.items.reverse()
     return count
-  }
-
-  @Query()
-  hasProbe(): boolean {
-    return this.items[0] === probe
   }
 }
 
@@ -178,15 +173,28 @@ describe("a large actor at a primary", () => {
 })
 
 describe("a large actor at a state machine", () => {
-  it("is not rebuilt for a repeated refusal, unless the command has written first", () => {
+  it("is rebuilt for a refusal only if the command has written first", () => {
     const stage = new Stage("guarded", Room)
     const isRebuiltBy = (refusal: string): boolean => {
       stage.call(Room, "fill")
-      for (let i = 0; i < 400; i++) stage.call(Room, "hasProbe") // until the undo log starts after `fill`
+      const before = stage.actors.actorOf(stage.actors.find("Room", "at") as never, "alice", {
+        seq: 0,
+      }) as Room
       expect(stage.call(Room, "pop", refusal)).toMatchObject({ code: "No" })
+      const after = stage.actors.actorOf(stage.actors.find("Room", "at") as never, "alice", {
+        seq: 0,
+      }) as Room
       expect(stage.call(Room, "pop", "never")).toEqual(returned(1000))
-      return encode(stage.call(Room, "hasProbe")).equals(encode(returned(false)))
+      return before.items !== after.items
     }
-    expect(["before", "before", "after"].map(isRebuiltBy)).toEqual([true, false, true])
+    expect(["before", "after"].map(isRebuiltBy)).toEqual([false, true])
+  })
+
+  it("is not visited for a command, a query or a refusal", () => {
+    const stage = new Stage("guarded", Room)
+    stage.call(Room, "fill")
+    visits = 0
+    for (const refusal of ["never", "before", "never"]) stage.call(Room, "pop", refusal)
+    expect([stage.call(Room, "at", -1), visits]).toMatchObject([{ value: { at: 997 } }, 0])
   })
 })

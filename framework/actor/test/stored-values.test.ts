@@ -190,8 +190,9 @@ describe("a function in a large field", () => {
   it.each([
     ["a checkpoint", (stage: Stage) => void stage.takeChanges(1)],
     ["the journal's next snapshot", (stage: Stage) => stage.pass(60_000)],
-  ])("is salvaged by %s, which reports it and reloads the actor", (_, salvage) => {
+  ])("under execution rules 5 is salvaged by %s, which reports it and reloads the actor", (_, salvage) => {
     const { stage, send } = stateMachine(Account)
+    stage.semantics = 5
     send("store", ["a function", 300])
     expect(send("last", [])).toEqual(returned([1, "function", false]))
     salvage(stage)
@@ -201,8 +202,8 @@ describe("a function in a large field", () => {
     ])
   })
 
-  it("is refused in development, and by a primary", () => {
-    for (const { send } of [stateMachine(Account, "checked"), primary(Account)])
+  it("is refused in production, in development, and by a primary", () => {
+    for (const { send } of [stateMachine(Account), stateMachine(Account, "checked"), primary(Account)])
       expect(send("store", ["a function", 300])).toMatchObject({
         detail: expect.stringContaining("state.lines[300] is a function"),
       })
@@ -272,8 +273,10 @@ describe("a value class", () => {
   it.each([() => crypto.randomUUID().length, () => Math.random() < 2, recurse, () => Math.abs])(
     "costs no actor if its `encode` is %s",
     (faulty) => {
-      const { send, reload } = stateMachine(withEncode(faulty))
-      expect(send("store", ["a regular expression", 0])).toMatchObject(UNDONE)
+      const { stage, send, reload } = stateMachine(withEncode(faulty))
+      for (const count of [0, 300])
+        expect(send("store", ["a regular expression", count])).toMatchObject(UNDONE)
+      stage.semantics = 5
       send("store", ["a regular expression", 300])
       reload()
       expect(send("last", [])).toEqual(returned([1, "object", false]))

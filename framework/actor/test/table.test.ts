@@ -330,3 +330,21 @@ describe("a primary", () => {
     expect(await call()).toMatchObject({ rows: [], failure: { error: expect.any(Malformed) } })
   })
 })
+
+describe("a range's `limit` of null", () => {
+  const page = (stage: PagedStage) => {
+    stage.value("fill", 0, 2, 0)
+    code = (self) => self.lines.range({ limit: null as never }).toArray()
+    return stage.call("run")
+  }
+
+  it.each(STAGES)("is refused at %s, and does not look like the end of the table", (_, create) => {
+    expect(page(create(Book))).toMatchObject({ code: "RangeError" })
+  })
+
+  it("gives an empty page under execution rules 5", () => {
+    const stage = new StateMachineStage(Book)
+    stage.stage.semantics = 5
+    expect(page(stage)).toEqual(returned([]))
+  })
+})

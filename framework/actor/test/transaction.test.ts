@@ -23,7 +23,13 @@ const { script, scriptAt } = ((all: Array<Script>) => ({
   scriptAt: (index: number) => all.at(index)!,
 }))([])
 
-@Replicated({ name: "Account", version: 1, mode: { ...mode, messaging: { quorum: 1 } }, messaging: true })
+@Replicated({
+  name: "Account",
+  version: 1,
+  mode: { ...mode, messaging: { quorum: 1 } },
+  messaging: true,
+  onError: "keep",
+})
 class Account {
   balance = 100
   lines = new Table<number, string>()
@@ -86,6 +92,7 @@ class Account {
 const refused = (reason: string, detail: string) =>
   expect.objectContaining({ reason, detail: expect.stringContaining(detail), isUndone: true })
 const threw = (code: string) => expect.objectContaining({ _tag: "Threw", code, isUndone: true })
+const late = script((self) => void Promise.resolve().then(() => self.balance++))
 const recurse = (): number => recurse() + 1
 
 function ignoringErrors(code: () => unknown): void {
@@ -293,10 +300,31 @@ describe.each(["guarded", "checked"] as const)("a transaction with determinism: 
     expect(run(() => kept())).toEqual(threw("Error"))
   })
 
-  it("keeps no change that a callee makes after its end", async () => {
+  it.each([
+    [
+      "its own code",
+      (context: ActorContext) =>
+        void (async () => context.call(Account, "b").withdraw(500))().catch(() => {}),
+    ],
+    ["a callee", (context: ActorContext) => context.call(Account, "b").runAlone(late)],
+  ])("fails if %s creates a promise, which could swallow a refusal", async (_, code) => {
     const { run, balances } = bank()
-    const late = script((self) => void Promise.resolve().then(() => self.balance++))
-    run((_, context) => context.call(Account, "b").runAlone(late))
+    const outcome = run((self, context) => void [self.withdraw(10), code(context)])
+    expect(outcome).toEqual(refused("AsyncCommand", "created a promise"))
+    await Promise.resolve()
+    expect(balances("a", "b")).toEqual([100, 100])
+  })
+
+  it("may log through a sink that creates promises", () => {
+    const { paged, run } = bank()
+    paged.stage.position = { observer: { log: () => void Promise.resolve() } as never }
+    expect(run((_, context) => context.log.info("paid"))).toEqual(returned(undefined))
+  })
+
+  it("under execution rules 5 keeps no change that a callee makes after its end", async () => {
+    const { paged, run, balances } = bank()
+    paged.stage.semantics = 5
+    expect(run((_, context) => context.call(Account, "b").runAlone(late))).toEqual(returned(undefined))
     await Promise.resolve()
     expect(balances("b")).toEqual([100])
   })

@@ -34,6 +34,7 @@ const site = { kind: "effect", isDeterministic: false, type: "Order", key: "7", 
 describe("the entry point for user code", () => {
   it("names the code that is running, and counts each entry", () => {
     const stage = new Stage("guarded", Probe)
+    stage.callKey(Probe, "bob", "read") // the first view of a class constructs trial instances
     seen.length = 0
     const before = userCodeProgress[0] ?? 0
     stage.call(Probe, "change", 1)

@@ -12,13 +12,21 @@ const EARLIER_DEFAULTS: ReadonlyArray<{
   readonly until: number
   readonly options: Partial<ActorDefinition>
 }> = [
-  { until: 5, options: { onError: "keep" } },
+  {
+    until: 5,
+    options: {
+      onError: "keep",
+      evictsKeys: true,
+      refusesPromises: false,
+      siteRules: { guardsTemporal: true, comparesErrorCodes: true, checksRangeLimit: false },
+    },
+  },
   {
     until: 4,
     options: {
       form: LEGACY_FORM,
       archivesKeys: false,
-      siteRules: { guardsTemporal: false, comparesErrorCodes: false },
+      siteRules: { guardsTemporal: false, comparesErrorCodes: false, checksRangeLimit: false },
     },
   },
   { until: 3, options: { sentBytesMax: Infinity } },

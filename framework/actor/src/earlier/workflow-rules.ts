@@ -78,6 +78,7 @@ const WORKFLOW_RULES_3: WorkflowRules = {
   bindsContext: false,
   guardsTemporal: false,
   comparesErrorCodes: false,
+  checksRangeLimit: false,
   callsPrivateMethods: false,
 }
 
@@ -100,6 +101,7 @@ const WORKFLOW_RULES_4: WorkflowRules = {
   bindsContext: false,
   guardsTemporal: false,
   comparesErrorCodes: false,
+  checksRangeLimit: false,
   callsPrivateMethods: false,
 }
 
@@ -108,8 +110,14 @@ const WORKFLOW_RULES_5: WorkflowRules = {
   version: 5,
   readsDeclarations: true,
   bindsContext: true,
-  ...SITE_RULES,
+  guardsTemporal: true,
+  comparesErrorCodes: true,
   callsPrivateMethods: true,
 }
 
-export const CURRENT_WORKFLOW_RULES: WorkflowRules = { ...WORKFLOW_RULES_5, version: SEMANTICS_VERSION, onFailure: "suspend" }
+export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
+  ...WORKFLOW_RULES_5,
+  ...SITE_RULES,
+  version: SEMANTICS_VERSION,
+  onFailure: "suspend",
+}

@@ -1,4 +1,4 @@
-import type { ReadKind, ReadListener } from "../read-only-view.ts"
+import type { ReadKind, ReadListener } from "../membrane.ts"
 import { descriptorOf } from "../method-metadata.ts"
 
 /** One read of an actor's state. It holds no object of that state. */

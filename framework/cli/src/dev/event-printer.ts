@@ -9,7 +9,6 @@ const PRINTED_EVENTS: ReadonlySet<string> = new Set([
   "rejoining",
   "mode-warning",
   "large-actor",
-  "idempotency-keys-evicted",
   "build-warning",
   "log-full",
   "log-refuses",

@@ -40,6 +40,34 @@ export function checkState(
   }
 }
 
+/** The changes of a call, for a check that skips the rest of the state. */
+export interface StateChanges {
+  /** The values that the call has stored below the actor's fields. */
+  readonly written: Iterable<unknown>
+  /** Whether an object was part of the state before the call. */
+  isChecked(value: object): boolean
+}
+
+/** Like {@link checkState}, but also checks the large fields: completely, or only their `changes`. */
+export function checkLargeState(
+  actor: object,
+  values: ValueClasses,
+  changes?: StateChanges,
+): Unsupported | "copy" | undefined {
+  const walk = new StateWalk(undefined, actor, values, { isChecked: changes?.isChecked })
+  try {
+    asOwnWork(() => {
+      const fields = walk.begin()
+      for (const [i, name] of fields.names.entries()) walk.field(name, fields.values[i])
+      if (changes !== undefined) walk.field("", [...changes.written])
+    })
+    return walk.end().isExact ? undefined : "copy"
+  } catch (cause) {
+    if (cause instanceof Unsupported) return cause
+    throw cause
+  }
+}
+
 /** Returns undefined if it has marked a field. */
 function walkSmallFields(actor: object, values: ValueClasses, marks: LargeFieldMarks): StateWalk | undefined {
   const walk = new StateWalk(undefined, actor, values, {})

@@ -51,6 +51,8 @@ export interface StateOptions {
   readonly reserved?: Uint8Array | undefined
   /** The objects of other states, which this one must not share. Receives this state's objects. */
   readonly visited?: Set<object> | undefined
+  /** Tells a walk that only checks which objects it may skip, because they are known to be data. */
+  readonly isChecked?: ((value: object) => boolean) | undefined
   /** Overrides the class's rule for tables. `"emptied"` writes them without their entries. */
   readonly tables?: ValueClasses["tables"] | "emptied"
 }
@@ -160,6 +162,7 @@ export class StateWalk implements StateReport {
   }
 
   #object(original: object, depth: number): void {
+    if (this.#options.isChecked?.(original) === true) return
     const ids = (this.#ids ??= new Map<object, number>())
     const id = ids.get(original)
     if (id !== undefined) {

@@ -1,6 +1,7 @@
 /// <reference lib="esnext.iterator" preserve="true" />
 import { ByteReader, ByteWriter, TooLong } from "../bytes.ts"
 import { isStackOverflow } from "../stack-overflow.ts"
+import { holdsAtSite } from "../site-rules.ts"
 import { contentsOf, EMPTY_TABLE, entriesIn, valueIn, withEntry } from "../table/contents.ts"
 import { decodeKey, encodeKey, KEY_BYTES_MAX, keyBytesOf, keyRangeOf, type TableKey } from "../table/key.ts"
 import { type PageEntry, weightOf } from "../table/page.ts"
@@ -141,7 +142,7 @@ export class Table<Key extends TableKey, Value> implements Iterable<[Key, DeepRe
    */
   range(options: TableRange = {}): IteratorObject<[Key, DeepReadonly<Value>], undefined> {
     const { reverse, limit = Number.POSITIVE_INFINITY } = options
-    if (!(limit >= 0))
+    if (!(limit >= 0) || (typeof limit !== "number" && holdsAtSite("checksRangeLimit")))
       throw new RangeError("the `limit` of a table's range must be a number, and not negative")
     const [gt, gte, lt, lte, prefix] = BOUNDS.map((name) =>
       options[name] === undefined ? undefined : keyText(options[name], "bound"),

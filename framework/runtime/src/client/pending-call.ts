@@ -224,7 +224,7 @@ function refusalErrorOf(
 }
 
 const CHANGES_KEPT =
-  'The state changes that the command made before it threw were kept. To have future failed commands undo their changes, set onError: "rollback" on the actor class.'
+  'The state changes that the command made before it threw were kept. To have failed commands undo their changes, remove onError: "keep" from the actor class.'
 
 export function describeCallee(callee: ActorCallTarget): string {
   return `${callee.definition.type}(${JSON.stringify(callee.key)}).${callee.member.name}`

@@ -48,7 +48,6 @@ interface ExecutionObserverOptions {
 }
 
 const STACK_LENGTH_MAX = 8192
-const EVICTION_REPORT_MS = 3_600_000
 /** A client chooses the names in a refused call, and a method the code of its error. */
 const NAME_LENGTH_MAX = 256
 
@@ -59,9 +58,7 @@ export class ExecutionObserver implements CommandObserver {
   readonly #activity: ActivityRecorder
   readonly #log: ActorLogWriter
   readonly #isDev: boolean
-  readonly #showsKeys: boolean
   /** The time of the last report of evicted idempotency keys, by class. */
-  readonly #evictionsReportedMs = new Map<string, number>()
   /** The imports that have not been reported yet, by class. */
   readonly #imports = new Map<string, { created: number; changed: number }>()
 
@@ -71,7 +68,7 @@ export class ExecutionObserver implements CommandObserver {
     this.#options = options
     this.#activity = options.activity
     this.#isDev = isDevServer(options.connection)
-    const showsKeys = (this.#showsKeys = traceKeys || environment === "development")
+    const showsKeys = traceKeys || environment === "development"
     this.#log = new ActorLogWriter({ place, showsKeys, traceKeys, onEvent })
   }
 
@@ -155,21 +152,6 @@ export class ExecutionObserver implements CommandObserver {
     const counts = this.#imports.get(type) ?? { created: 0, changed: 0 }
     counts[isNew ? "created" : "changed"]++
     this.#imports.set(type, counts)
-  }
-
-  evictedKeys({ type, key }: { readonly type: string; readonly key: string }, keptMs: number): void {
-    const nowMs = Date.now()
-    if (nowMs - (this.#evictionsReportedMs.get(type) ?? 0) < EVICTION_REPORT_MS) return
-    this.#evictionsReportedMs.set(type, nowMs)
-    const name = this.#showsKeys ? `${type}(${JSON.stringify(key)})` : `an actor of ${type}`
-    const detail = `${name} remembers its idempotency keys for only ${Math.floor(keptMs / 1000)} s, because they fill its budget. A later repetition executes again. Return smaller results, or set idempotencyPeriod in @Replicated`
-    this.#options.onEvent({
-      event: "idempotency-keys-evicted",
-      type,
-      ...(this.#showsKeys && { key }),
-      keptMs,
-      detail,
-    })
   }
 
   #reportImports(): void {

@@ -20,7 +20,7 @@ export function unlessAmbient<Result>(code: (reportRead: () => void) => Result):
 export function runGuarded<Result>(ambient: Ambient | undefined, code: () => Result): Result {
   guardProcess()
   const names = { kind: "command", type: "", key: undefined, member: undefined } as const
-  const rules = { guardsTemporal: true, comparesErrorCodes: true }
+  const rules = { guardsTemporal: true, comparesErrorCodes: true, checksRangeLimit: true }
   const result = runUserCode({ ...names, isDeterministic: true, ambient, rules }, code)
   if (UserCodeFailure.is(result)) throw result.violation ?? result.error
   return result

@@ -262,7 +262,6 @@ export const INITIAL_HOST_EVENT_COUNTS: Readonly<
   "checkpoint-failed": 0,
   overwritten: 0,
   "large-actor": 0,
-  "idempotency-keys-evicted": 0,
   "clock-ahead": 0,
   "outdated-replica": 0,
   "replica-slow": 0,

@@ -1,5 +1,5 @@
 /**
- * The data needed to roll back a failed command on a deterministic actor: an earlier snapshot of the actor's
+ * The data needed to roll back a failed command under execution rules up to 5: an earlier snapshot of the actor's
  * state, and the calls executed since that snapshot. A rollback restores the snapshot and replays the calls.
  * This avoids copying the state before every command.
  */
