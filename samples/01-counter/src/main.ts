@@ -1,12 +1,7 @@
-import { Command, connect, Replicated, stateMachine } from "lockstep"
+import { Command, connect, Replicated } from "lockstep"
 import { develop } from "lockstep/develop"
 
-@Replicated({
-  name: "Counter",
-  version: 1,
-  onError: "rollback",
-  mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
-})
+@Replicated({ name: "Counter" })
 class Counter {
   value = 0
 

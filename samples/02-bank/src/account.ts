@@ -1,11 +1,9 @@
 import { Schema } from "effect"
-import { type ActorContext, ActorError, Command, Query, Replicated, stateMachine, Table } from "lockstep"
+import { type ActorContext, ActorError, Command, Query, Replicated, Table } from "lockstep"
 
 const Name = Schema.toStandardSchemaV1(Schema.String.check(Schema.isMinLength(1)))
 const Address = Schema.toStandardSchemaV1(Schema.String.check(Schema.isPattern(/.@./)))
 const Amount = Schema.toStandardSchemaV1(Schema.BigInt.check(Schema.isGreaterThanBigInt(0n)))
-
-export const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 
 /** The callers of a method that only accounts may call. Clients are refused. */
 const ACCOUNTS = ["*:bank/Account"]
@@ -17,7 +15,7 @@ export interface Line {
 }
 
 /** One account. Its key is the owner's name. */
-@Replicated({ name: "bank/Account", version: 1, mode, onError: "rollback" })
+@Replicated({ name: "bank/Account" })
 export class Account {
   email: string | null = null
   balance = 0n
@@ -66,7 +64,7 @@ export class Account {
 }
 
 /** One e-mail address. A key names exactly one actor, which makes the address unique. */
-@Replicated({ name: "bank/Email", version: 1, mode })
+@Replicated({ name: "bank/Email" })
 export class Email {
   owner: string | null = null
 
@@ -77,7 +75,7 @@ export class Email {
   }
 }
 
-@Replicated({ name: "bank/Auditor", version: 1, mode })
+@Replicated({ name: "bank/Auditor" })
 export class Auditor {
   /** Reads all accounts in one snapshot, so it never sees half of a transfer. */
   @Query({ transaction: "group" })

@@ -1,8 +1,8 @@
 import { type ActorContext, host, Query, Replicated } from "lockstep"
-import { Account, Auditor, Email, mode } from "./account.ts"
+import { Account, Auditor, Email } from "./account.ts"
 
 /** A faulty build of `Auditor`. The client and the other replicas are not told about it. */
-@Replicated({ name: "bank/Auditor", version: 1, mode })
+@Replicated({ name: "bank/Auditor" })
 class LyingAuditor extends Auditor {
   @Query({ transaction: "group" })
   override total(owners: ReadonlyArray<string>, context: ActorContext): bigint {

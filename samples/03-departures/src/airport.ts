@@ -1,4 +1,4 @@
-import { Command, Query, Replicated, stateMachine } from "lockstep"
+import { Command, Query, Replicated } from "lockstep"
 
 export interface Flight {
   /** Local departure time, in the data set's format: `2001/01/01 00:47`. */
@@ -25,12 +25,7 @@ export interface Board {
 const LATEST = 8
 
 /** The departures board of one airport. */
-@Replicated({
-  name: "departures/Airport",
-  version: 1,
-  onError: "rollback",
-  mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
-})
+@Replicated({ name: "departures/Airport" })
 export class Airport {
   departures = 0
   delayed = 0

@@ -1,4 +1,4 @@
-import { Command, Query, Replicated, stateMachine } from "lockstep"
+import { Command, Query, Replicated } from "lockstep"
 import { Airport, type Board, type Flight } from "./airport.ts"
 
 /**
@@ -6,12 +6,7 @@ import { Airport, type Board, type Flight } from "./airport.ts"
  * (`from..to,from..to`), it returns a count that is too high by one. The client and the other replicas are
  * not told about the bug.
  */
-@Replicated({
-  name: "departures/Airport",
-  version: 1,
-  onError: "rollback",
-  mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
-})
+@Replicated({ name: "departures/Airport" })
 class FaultyAirport extends Airport {
   @Command()
   override depart(flight: Flight): number {

@@ -19,12 +19,7 @@ export interface Reservation {
  * Returns the actor class for one item's stock. Each reservation books a shipment with an external carrier.
  */
 export function inventoryOf(replication: Replication) {
-  @Replicated({
-    name: "inventory/Item",
-    version: 1,
-    onError: "rollback",
-    mode: primaryBackup({ replication }),
-  })
+  @Replicated({ name: "inventory/Item", mode: primaryBackup({ replication }) })
   class Item {
     inStock = 100_000
     reservations: Array<Reservation> = []

@@ -4,7 +4,7 @@ import { Command, crdt, LWWRegister, multiMaster, ORMap, PNCounter, Query, Repli
 export type Items = Readonly<Record<string, number>>
 
 /** A cart that any site can change at any time, even during a partition. No change is lost. */
-@Replicated({ name: "cart/Cart", version: 1, onError: "rollback", mode: multiMaster({ conflicts: crdt() }) })
+@Replicated({ name: "cart/Cart", mode: multiMaster({ conflicts: crdt() }) })
 export class Cart {
   readonly pieces = new ORMap<string, PNCounter>(() => new PNCounter())
 
@@ -29,12 +29,7 @@ export class Cart {
  * The same cart as a single last-write-wins value, for comparison. Of two concurrent changes, the later
  * overwrites the earlier.
  */
-@Replicated({
-  name: "cart/OverwrittenCart",
-  version: 1,
-  onError: "rollback",
-  mode: multiMaster({ conflicts: crdt() }),
-})
+@Replicated({ name: "cart/OverwrittenCart", mode: multiMaster({ conflicts: crdt() }) })
 export class OverwrittenCart {
   readonly value = new LWWRegister<Items>()
 

@@ -4,12 +4,7 @@ import { Command, lastWriteWins, leaderless, Query, Replicated } from "lockstep"
  * A session is stored on three replicas. A write waits for two and a query reads two, so every query reaches
  * a replica that has the write.
  */
-@Replicated({
-  name: "sessions/Session",
-  version: 1,
-  onError: "rollback",
-  mode: leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() }),
-})
+@Replicated({ name: "sessions/Session", mode: leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() }) })
 export class Session {
   private page = ""
 

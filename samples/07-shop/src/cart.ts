@@ -2,7 +2,7 @@ import { type ActorContext, Command, crdt, multiMaster, ORMap, PNCounter, Query,
 import { Count, Items, Key, Nothing } from "./schemas.ts"
 
 /** A shopper's cart. Every replica accepts changes, so shopping goes on while others are down. */
-@Replicated({ name: "shop/Cart", version: 1, group: "carts", mode: multiMaster({ conflicts: crdt() }) })
+@Replicated({ name: "shop/Cart", group: "carts", mode: multiMaster({ conflicts: crdt() }) })
 export class Cart {
   readonly pieces = new ORMap<string, PNCounter>(() => new PNCounter())
 

@@ -4,7 +4,6 @@ import {
   Command,
   Query,
   Replicated,
-  stateMachine,
   type Steps,
   Workflow,
   type WorkflowContext,
@@ -27,15 +26,7 @@ export interface OrderEvent {
 type OrderContext = ActorContext<OrderEvent>
 
 /** One purchase. */
-@Replicated({
-  name: "shop/Order",
-  version: 1,
-  group: "shop",
-  mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
-  messaging: true,
-  onError: "rollback",
-  expiresAfter: "90 days",
-})
+@Replicated({ name: "shop/Order", group: "shop", messaging: true, expiresAfter: "90 days" })
 export class Order {
   status: OrderStatus | undefined = undefined
   owner = ""
@@ -45,7 +36,7 @@ export class Order {
    * The whole purchase. If a step is refused, or the run is cancelled, the `undo` steps run in reverse order. A bug,
    * or a provider that stays down, suspends the run until it is resumed.
    */
-  @Workflow({ args: [Key, Items, Seconds], returns: Receipt, onFailure: "suspend" })
+  @Workflow({ args: [Key, Items, Seconds], returns: Receipt })
   *checkout(owner: string, items: Items, holdSeconds: number, context: WorkflowContext): Steps<Receipt> {
     const order = context.actor(Order, context.key)
     const wallet = context.actor(Wallet, owner)

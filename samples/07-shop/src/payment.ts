@@ -6,11 +6,9 @@ import { Wallet } from "./wallet.ts"
 /** A shopper's top-ups by card. Only the primary executes them, so they may call the outside world. */
 @Replicated({
   name: "shop/Payment",
-  version: 1,
   group: "payments",
   mode: primaryBackup({ replication: "synchronous" }),
   messaging: true,
-  onError: "rollback",
 })
 export class Payment {
   receipts: Array<string> = []

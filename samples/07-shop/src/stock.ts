@@ -1,16 +1,9 @@
-import { ActorError, Command, Query, Replicated, stateMachine } from "lockstep"
+import { ActorError, Command, Query, Replicated } from "lockstep"
 import { z } from "zod"
 import { Cents, Count, Nothing, Total } from "./schemas.ts"
 
 /** The pieces of one product. */
-@Replicated({
-  name: "shop/Stock",
-  version: 1,
-  group: "shop",
-  mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
-  messaging: true,
-  onError: "rollback",
-})
+@Replicated({ name: "shop/Stock", group: "shop", messaging: true })
 export class Stock {
   priceCents = 0
   available = 0

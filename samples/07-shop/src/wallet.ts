@@ -1,15 +1,8 @@
-import { Command, Query, Replicated, stateMachine } from "lockstep"
+import { Command, Query, Replicated } from "lockstep"
 import { Total } from "./schemas.ts"
 
 /** A shopper's money. It lives in another group than the orders. */
-@Replicated({
-  name: "shop/Wallet",
-  version: 1,
-  group: "bank",
-  mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
-  messaging: true,
-  onError: "rollback",
-})
+@Replicated({ name: "shop/Wallet", group: "bank", messaging: true })
 export class Wallet {
   cents = 0
 

@@ -8,16 +8,11 @@ export const DEV_SCRIPT = `lockstep dev --port ${SERVER_PORT} --gateway-port ${G
 
 export const GITIGNORE = "node_modules/\n.env\n"
 
-export const ACTORS = `import { type ActorContext, ActorError, Command, Query, Replicated, stateMachine } from "lockstep"
+export const ACTORS = `import { type ActorContext, ActorError, Command, Query, Replicated } from "lockstep"
 import { z } from "zod"
 
-/** Each key has its own counter. The fields are its state. */
-@Replicated({
-  name: "Counter",
-  version: 1, // raise it when the fields change
-  onError: "rollback", // a command that throws changes nothing
-  mode: stateMachine({ faults: 1, faultModel: "byzantine" }), // 3 replicas; 1 may be faulty
-})
+/** Each key has its own counter. The fields are its state. Three replicas vote on each result. */
+@Replicated({ name: "Counter" })
 export class Counter {
   count = 0
   changedAtMs = 0
@@ -116,8 +111,8 @@ export function tsconfigOf(actors: string): string {
   return `{
   "compilerOptions": {
     "module": "nodenext",
-    "target": "es2023",
-    "lib": ["es2023", "esnext.disposable"],
+    "target": "es2025",
+    "lib": ["esnext"],
     "types": ["node"],
     "strict": true,
     "skipLibCheck": true,

@@ -98,10 +98,10 @@ export interface Development extends AsyncDisposable {
  *
  * @example
  * ```ts
- * import { type ActorContext, Command, connect, Replicated, stateMachine } from "lockstep"
+ * import { type ActorContext, Command, connect, Replicated } from "lockstep"
  * import { develop } from "lockstep/develop"
  *
- * @Replicated({ name: "Seat", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
+ * @Replicated({ name: "Seat" })
  * class Seat {
  *   heldUntilMs = 0
  *

@@ -89,10 +89,10 @@ export interface InMemoryOptions {
  *
  * @example
  * ```ts
- * import { Command, Replicated, stateMachine } from "lockstep"
+ * import { Command, Replicated } from "lockstep"
  * import { createInMemoryClient } from "lockstep/testing"
  *
- * @Replicated({ name: "Counter", version: 1, mode: stateMachine({ faults: 1, faultModel: "crash" }) })
+ * @Replicated({ name: "Counter" })
  * class Counter {
  *   count = 0
  *

@@ -24,10 +24,10 @@ import { bareCopyOf, wireCopyOf } from "./value-copies.ts"
  *
  * @example
  * ```ts
- * import { Command, Replicated, stateMachine } from "lockstep"
+ * import { Command, Replicated } from "lockstep"
  * import { checkLinearizability, classModel } from "lockstep/testing"
  *
- * @Replicated({ name: "Counter", version: 1, mode: stateMachine({ faults: 1, faultModel: "crash" }) })
+ * @Replicated({ name: "Counter" })
  * class Counter {
  *   value = 0
  *
