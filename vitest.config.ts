@@ -107,7 +107,7 @@ function secondsOf({ moduleId }: TestSpecification): number {
 export default defineConfig({
   ...source,
   test: {
-    globalSetup: ["infra/vitest/hangs.ts", "infra/vitest/memory-folder.ts"],
+    globalSetup: ["infra/vitest/hangs.ts", "infra/vitest/memory-folder.ts", "infra/vitest/property-seed.ts"],
     ...(suite !== undefined && { reporters: ["default", ["json", { outputFile: reportOf(suite) }]] }),
     sequence: { sequencer: LongestFirst },
     projects: [

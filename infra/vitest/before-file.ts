@@ -3,6 +3,7 @@ import { once } from "node:events"
 import { connect, type Socket } from "node:net"
 import { join, relative } from "node:path"
 import { pid } from "node:process"
+import { configureGlobal } from "fast-check"
 import { afterAll, beforeEach, expect, inject } from "vitest"
 import type { Progress } from "./hangs.ts"
 import { startMeasuring } from "./times.ts"
@@ -14,6 +15,8 @@ const file = relative(join(import.meta.dirname, "../.."), expect.getState().test
 
 // Outside a suite, a run may select single tests, or charge one file for loading the framework.
 if (process.env["TEST_SUITE"] !== undefined && process.platform === "linux") afterAll(startMeasuring(file))
+
+configureGlobal({ seed: inject("propertySeed") })
 
 const memoryFolder = inject("memoryFolder")
 if (memoryFolder !== undefined) {

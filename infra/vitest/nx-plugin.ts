@@ -2,7 +2,7 @@
 import { reportOf, SUITES } from "./suites.ts"
 
 /** The variables that change what a test does. */
-const VARIABLES = ["LOCKSTEP_SOAK", "NATS_SERVER", "OTELCOL", "THOROUGH_CLIENTS"]
+const VARIABLES = ["LOCKSTEP_SOAK", "NATS_SERVER", "OTELCOL", "PROPERTY_SEED", "THOROUGH_CLIENTS"]
 
 const targets = Object.fromEntries(SUITES.map((suite) => [`suite-${suite}`, targetOf(suite)]))
 

@@ -12,7 +12,7 @@ import { writeTables } from "../src/data/tables.ts"
 import { typeOf } from "../src/data/value.ts"
 import { importedRows } from "./imported-rows.ts"
 
-const RUNS = { seed: Number(process.env["SEED"] ?? 1), numRuns: 400 }
+const RUNS = { numRuns: 400 }
 
 const text = fc.oneof(
   fc.string({ unit: "binary" }),
@@ -75,7 +75,7 @@ const snapshotOf = (declared: ClassFields) => ({ classes: new Map([["A", declare
 const isCopy = (row: unknown, value: unknown) =>
   typeof row === "object" && encodeState(Object(row)).equals(encodeState({ value, key: "a" }))
 
-it(`an export gives back every value (seed ${RUNS.seed})`, { timeout: 120_000 }, async () => {
+it("an export gives back every value", { timeout: 120_000 }, async () => {
   await fc.assert(
     fc.property(field, async ({ value, initial }) => {
       const declared = classOf(initial, value)
@@ -90,7 +90,7 @@ describe.each([
   ["CSV", csvOf],
   ["JSON", jsonOf],
   ["indented JSON", (...table: Parameters<typeof jsonOf>) => Array.from(jsonOf(...table), indented)],
-])(`a SQLite table as %s (seed ${RUNS.seed})`, { timeout: 120_000 }, (name, format) => {
+])("a SQLite table as %s", { timeout: 120_000 }, (name, format) => {
   async function copy(value: unknown, declared: ClassFields, types: ReadonlyArray<string> = []) {
     using database = openSqlite("")
     await writeTables(database, snapshotOf(declared), Readable.from([[actorOf(value)]]))
