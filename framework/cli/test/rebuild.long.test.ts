@@ -7,7 +7,7 @@ const SERVERS = ["server-n0", "server-n1", "server-n2"]
 const REPLICAS = ["replica-r0", "replica-r1"]
 const POLL = { timeout: 60_000, interval: 200 }
 
-const SYNCHRONOUS = 'primaryBackup({ replication: "synchronous", replicas: 2 })'
+const SYNCHRONOUS = 'primaryBackup({ replication: "synchronous", replicas: 2, inSyncMin: 1 })'
 
 /** Starts a group whose counter is 1, and whose other partition has never had a write. */
 async function deploy(mode = SYNCHRONOUS): Promise<Deployed> {

@@ -201,7 +201,7 @@ describe("simulate", () => {
   })
 
   it("runs a class in its own mode, with the mode's rules", () => {
-    const alone = primaryBackup({ replication: "synchronous", replicas: 2 })
+    const alone = primaryBackup({ replication: "synchronous", replicas: 2, inSyncMin: 1 })
     @Replicated({ name: "test/Till", version: 1, mode: alone })
     class Till {
       coins = 0

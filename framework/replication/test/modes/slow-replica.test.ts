@@ -184,7 +184,7 @@ describe("a primary-backup group", () => {
 
   it.each([
     { replication: "synchronous", inSyncMin: 3 },
-    { replication: "synchronous", replicas: 2 },
+    { replication: "synchronous", replicas: 2, inSyncMin: 1 },
     { replication: "semi-synchronous", acknowledgements: 2, below: "refuse" },
   ] as const)("keeps a slow backup that it needs (%o)", (options) => {
     const { cluster, load, backup } = start(options)

@@ -12,8 +12,9 @@ export type PrimaryBackupOptions = {
       /** Acknowledge a write once every in-sync backup has persisted it. */
       readonly replication: "synchronous"
       /**
-       * Minimum number of in-sync replicas, including the primary. With fewer, writes are refused. Default:
-       * 1.
+       * Minimum number of in-sync replicas, including the primary. Every acknowledged write is on that
+       * many disks, and with fewer replicas, writes are refused. Default: 2, or 1 for a single replica. Two
+       * replicas must state it, because they either refuse writes while one is away, or write to one disk.
        */
       readonly inSyncMin?: number
     }
@@ -75,7 +76,7 @@ export function primaryBackupRulesOf(options: PrimaryBackupOptions): PrimaryBack
   const { replication, replicas = 3 } = options
   const timing = { ...DEFAULT_TIMING, ...options.timing }
   const k = replication === "semi-synchronous" ? (options.acknowledgements ?? 1) : 0
-  const inSyncMin = replication === "synchronous" ? (options.inSyncMin ?? 1) : 1
+  const inSyncMin = replication === "synchronous" ? (options.inSyncMin ?? defaultInSyncMinOf(replicas)) : 1
   if (!Number.isSafeInteger(replicas) || replicas < 1)
     throw new RangeError(`\`replicas\` (${replicas}) must be an integer of at least 1.`)
   if (!Number.isSafeInteger(inSyncMin) || inSyncMin < 1 || inSyncMin > replicas)
@@ -98,4 +99,11 @@ export function primaryBackupRulesOf(options: PrimaryBackupOptions): PrimaryBack
     acknowledgements: replication === "synchronous" ? Number.POSITIVE_INFINITY : k,
     below: replication === "semi-synchronous" ? (options.below ?? "refuse") : "degrade",
   }
+}
+
+function defaultInSyncMinOf(replicas: number): number {
+  if (replicas !== 2) return Math.min(2, replicas)
+  throw new RangeError(
+    "Two synchronous replicas need `inSyncMin`. With 2, writes are refused while either replica is away. With 1, they go on, and are lost if the remaining disk fails. Three replicas have neither drawback.",
+  )
 }

@@ -184,7 +184,7 @@ describe("an acknowledged write", () => {
 
 describe("a group whose only in-sync replica was removed while it was down", () => {
   it("recovers all its data once that replica is back", () => {
-    const { group, primary, first, second } = startGroup(SYNCHRONOUS)
+    const { group, primary, first, second } = startGroup({ ...SYNCHRONOUS, inSyncMin: 1 })
     add(group, 2)
     for (const name of [first, second]) group.stop(name)
     group.advance(1500)

@@ -90,7 +90,8 @@ it("does not elect a disk that lacks one committed write, although no term has b
 })
 
 it("blames only the in-sync disk, and offers a rebuild, if a synchronous group cannot elect it", () => {
-  const group = new Cluster(primaryBackup({ replication: "synchronous" }), { checkpointEveryBatches: 1000 })
+  const mode = primaryBackup({ replication: "synchronous", inSyncMin: 1 })
+  const group = new Cluster(mode, { checkpointEveryBatches: 1000 })
   group.advance(1000)
   group.call("add", "a", 5)
   for (const name of [r1, r2]) {

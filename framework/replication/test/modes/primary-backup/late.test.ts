@@ -182,7 +182,10 @@ describe("candidates that wait for a permanently dead replica", () => {
 
 describe("a candidacy", () => {
   it("of a replica that has since died keeps the old primary in sync, as it may hold the only full copy", () => {
-    const { group, primary, first } = startGroup({ replication: "synchronous", replicas: 2 }, NEVER)
+    const { group, primary, first } = startGroup(
+      { replication: "synchronous", replicas: 2, inSyncMin: 1 },
+      NEVER,
+    )
     add(group, 2)
     group.network.cut.add(primary)
     group.log.late = []
@@ -199,7 +202,10 @@ describe("a candidacy", () => {
   })
 
   it("of a live replica does not delay writes while the old primary is down", () => {
-    const { group, primary, first } = startGroup({ replication: "synchronous", replicas: 2 }, NEVER)
+    const { group, primary, first } = startGroup(
+      { replication: "synchronous", replicas: 2, inSyncMin: 1 },
+      NEVER,
+    )
     add(group, 2)
     group.stop(primary)
     const call = group.call("add", "a", 1)
@@ -212,7 +218,10 @@ describe("a candidacy", () => {
 
 describe("a backup with a stuck disk", () => {
   it("does not stand for election, because a power loss could erase its unpersisted records", () => {
-    const { group, primary, first } = startGroup({ replication: "synchronous", replicas: 2 }, NEVER)
+    const { group, primary, first } = startGroup(
+      { replication: "synchronous", replicas: 2, inSyncMin: 1 },
+      NEVER,
+    )
     add(group, 2)
     group.node(first).disk.isStuck = true
     group.call("add", "a", 1)
@@ -312,7 +321,7 @@ describe("a restarted backup", () => {
   })
 
   it("is in sync only with a checkpoint that covers the log entries that may be truncated", () => {
-    const { group, primary, first, second } = startGroup({ replication: "synchronous" }, NEVER)
+    const { group, primary, first, second } = startGroup({ replication: "synchronous", inSyncMin: 1 }, NEVER)
     add(group, 2)
     group.stop(first)
     group.stop(second)
@@ -406,7 +415,7 @@ describe("a primary whose hand-over entry is delayed", () => {
   })
 
   it("resumes once the log shows a later renewal", () => {
-    const { group, primary, first } = startGroup({ replication: "synchronous" }, NEVER)
+    const { group, primary, first } = startGroup({ replication: "synchronous", inSyncMin: 1 }, NEVER)
     add(group, 2)
     group.log.late = []
     group.tell(primary, { _tag: "HandOver", to: first })

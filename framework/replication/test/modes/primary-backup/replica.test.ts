@@ -95,8 +95,34 @@ describe("a synchronous primary", () => {
     expect(call).toEqual(returned(2))
   })
 
+  it("needs two disks by default, one if it is alone, and a choice if it has one backup", () => {
+    const disksOf = (replicas: number): number =>
+      primaryBackup({ replication: "synchronous", replicas }).holders
+    expect([1, 3, 5].map(disksOf)).toEqual([1, 2, 2])
+    expect(() => disksOf(2)).toThrow("Two synchronous replicas need `inSyncMin`")
+    expect(primaryBackup({ replication: "synchronous", replicas: 2, inSyncMin: 1 }).holders).toBe(1)
+  })
+
+  it("acknowledges nothing with one disk after it has taken over an in-sync set of one", () => {
+    const { group, primary, first, second } = startGroup(
+      primaryBackup({ replication: "synchronous", inSyncMin: 1 }),
+    )
+    for (const backup of [first, second]) group.stop(backup)
+    group.advance(1000)
+    expect(group.call("add", "a", 1)).toEqual(returned(1))
+    const { term = 0 } = group.term(primary) ?? {}
+    group.restart(primary, { mode: synchronous })
+    while (group.term(primary)?.isPrimary !== true || group.term(primary)?.term === term) group.advance(50)
+    const call = group.call("add", "a", 1)
+    group.advance(3000)
+    expect(call.outcome).toBeUndefined()
+    group.start(first) // still with `inSyncMin: 1`
+    group.advance(2000)
+    expect(call).toEqual(returned(2))
+  })
+
   it("refuses writes while fewer than `inSyncMin` replicas are in sync", () => {
-    const { group, first, second } = startGroup(primaryBackup({ replication: "synchronous", inSyncMin: 2 }))
+    const { group, first, second } = startGroup(synchronous)
     expect(group.call("add", "a", 1)).toEqual(returned(1))
     group.stop(first)
     group.stop(second)

@@ -156,7 +156,11 @@ describe("the log truncation point", () => {
 
   /** Returns how far a log with these entries, 600 ms apart, may be truncated. */
   function below(envelopes: ReadonlyArray<LeaseRenewal | PrimaryElectionCandidacy>): number | undefined {
-    const certificates = primaryBackup({ replication: "synchronous", replicas: 2 }).certificates({
+    const certificates = primaryBackup({
+      replication: "synchronous",
+      replicas: 2,
+      inSyncMin: 1,
+    }).certificates({
       from: 1,
       roster: initialRoster([ReplicaId("r0"), ReplicaId("r1")]),
     })

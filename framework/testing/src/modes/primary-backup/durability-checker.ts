@@ -42,8 +42,8 @@ export class DurabilityChecker {
   }
 
   #needed(current: TermStatus, others: number): number {
-    const { replication, acknowledgements, below } = this.#setting
-    if (replication === "synchronous") return others
+    const { replication, acknowledgements, below, inSyncMin } = this.#setting
+    if (replication === "synchronous") return Math.max(others, inSyncMin - 1)
     if (replication === "asynchronous") return 0
     return below === "degrade" && current.degraded ? current.acknowledgements : acknowledgements
   }

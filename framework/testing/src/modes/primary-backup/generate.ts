@@ -109,7 +109,7 @@ function generateSetting(random: Random): PrimaryBackupSetting {
   return {
     replication,
     replicas,
-    inSyncMin: random.pick([1, 1, 2]),
+    inSyncMin: random.pick([1, 2, 2]),
     acknowledgements: random.integer(1, Math.min(2, replicas - 1)),
     below: random.pick(["refuse", "degrade"]),
     timing: {

@@ -77,7 +77,7 @@ export function modeOptionsOf(setting: PrimaryBackupSetting): PrimaryBackupOptio
   const { replication, replicas, inSyncMin, acknowledgements, below, timing } = setting
   switch (replication) {
     case "synchronous":
-      return { replication, replicas, timing, inSyncMin }
+      return { replication, replicas, timing, ...((inSyncMin !== 2 || replicas === 2) && { inSyncMin }) }
     case "semi-synchronous":
       return { replication, replicas, timing, acknowledgements, below }
     case "asynchronous":

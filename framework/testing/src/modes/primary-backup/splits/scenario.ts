@@ -45,7 +45,7 @@ function generateGroup(
   const setting: PrimaryBackupSetting = {
     replication: !hasMessaging && random.chance(0.65) ? "asynchronous" : random.pick(kinds),
     replicas,
-    inSyncMin: random.pick([1, 1, 2]),
+    inSyncMin: random.pick([1, 2, 2]),
     acknowledgements: random.integer(1, Math.min(2, replicas - 1)),
     below: hasMessaging ? "refuse" : random.pick(["refuse", "degrade"]),
     timing: {
