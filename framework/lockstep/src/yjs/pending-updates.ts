@@ -1,4 +1,4 @@
-import { applyUpdate, convertUpdateFormatV2ToV1, type Doc, mergeUpdates } from "yjs"
+import { applyUpdate, convertUpdateFormatV2ToV1, type Doc, getState, mergeUpdates } from "yjs"
 
 /** A Yjs update with no items and no deletions. Applying it makes Yjs retry its pending updates. */
 const EMPTY_UPDATE = Uint8Array.of(0, 0)
@@ -8,7 +8,8 @@ const EMPTY_UPDATE = Uint8Array.of(0, 0)
  * keeps such changes in a pending queue and emits no `update` event for them.
  *
  * Each change is reported once. To achieve this, the function sets aside the existing pending changes for the
- * duration of each Yjs transaction.
+ * duration of each Yjs transaction. Afterwards it applies every pending change whose dependencies have arrived, so the
+ * document depends only on the updates that it has received, and not on their order.
  */
 export function onOutOfOrderUpdate(doc: Doc, report: (update: Uint8Array) => void): void {
   const { store } = doc
@@ -25,8 +26,8 @@ export function onOutOfOrderUpdate(doc: Doc, report: (update: Uint8Array) => voi
       .filter((update) => update != null)
       .map((update) => convertUpdateFormatV2ToV1(update))
     for (const update of pending) report(update)
-    if (backlog === undefined) return
-    Object.assign(store, backlog)
+    if (backlog === undefined && pending.length === 0) return
+    Object.assign(store, backlog ?? { pendingStructs: null, pendingDs: null })
     backlog = undefined
     isRetrying = true
     try {
@@ -34,5 +35,15 @@ export function onOutOfOrderUpdate(doc: Doc, report: (update: Uint8Array) => voi
     } finally {
       isRetrying = false
     }
+    retryAtNextProgress(store)
   })
+}
+
+/**
+ * Makes Yjs retry its pending changes as soon as a client that they wait for advances. Yjs itself waits for the end of
+ * that client's first gap, although another client's change may need only the start of it.
+ */
+function retryAtNextProgress(store: Doc["store"]): void {
+  const missing = store.pendingStructs?.missing
+  for (const client of missing?.keys() ?? []) missing?.set(client, getState(store, client))
 }

@@ -1,0 +1,3 @@
+import { importProperties } from "../../core/test/runs.ts"
+
+await importProperties(import.meta.dirname)
