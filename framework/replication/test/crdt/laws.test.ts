@@ -150,6 +150,20 @@ describe("CRDT values", () => {
     await fc.assert(law, { numRuns: runs(2000, 50) })
   })
 
+  it("are the same in a document that has stayed in memory as in one that is loaded from its row", async () => {
+    const law = fc.property(history, fc.boolean(), (acts, folds) => {
+      const [cached, loaded] = [new World({ folds }), new World({ folds })]
+      for (const each of acts) {
+        for (const world of [cached, loaded]) world.do(each)
+        const [kept, reloaded] = [cached.at(each.at), loaded.at(each.at)]
+        reloaded.document = CrdtDocument.decode(reloaded.row)
+        expect(kept.row.equals(reloaded.row)).toBe(true)
+        kept.run((garden) => expect(picture(garden)).toEqual(picture(reloaded.actor)))
+      }
+    })
+    await fc.assert(law, { numRuns: runs(3000, 50) })
+  })
+
   it("have identical bytes after the same changes, whether received as operations or as states", async () => {
     const law = fc.property(history, fc.boolean(), (acts, folds) => {
       const world = new World({ folds })
