@@ -112,12 +112,29 @@ export class SessionTable {
    * session's bytes are invalid.
    */
   restore(sessions: ReadonlyMap<SessionId, Uint8Array>): void {
-    const restored = [...sessions].map(([id, bytes]) => [id, Session.decode(bytes)] as const)
-    restored.sort(([, a], [, b]) => a.usedAtSeq - b.usedAtSeq)
-    for (const [id, session] of restored) {
+    for (const [id, bytes] of sessions) {
+      const session = Session.decode(bytes)
       this.#sessions.set(id, session)
       this.#answerBytes += session.memoryBytes
     }
+    this.sortByUse()
+  }
+
+  /** Restores the order of eviction. Call it after a series of `join`. */
+  sortByUse(): void {
+    const sorted = [...this.#sessions].toSorted(([, a], [, b]) => a.usedAtSeq - b.usedAtSeq)
+    this.#sessions.clear()
+    for (const [id, session] of sorted) this.#sessions.set(id, session)
+  }
+
+  /** Whether the sessions used at `seq` or later would fill the table. If not, no such session has been evicted. */
+  isFilledSince(seq: number): boolean {
+    let spare = this.#sessions.size - this.#limits.sessionsMax
+    for (const { usedAtSeq } of this.#sessions.values()) {
+      if (spare-- < 0) break
+      if (usedAtSeq >= seq) return true
+    }
+    return false
   }
 
   /**

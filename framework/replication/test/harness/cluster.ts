@@ -105,6 +105,15 @@ export class Cluster implements Surroundings {
     this.client.reads = reads
   }
 
+  /** Runs `action` with a new client in place of the present one, which hears nothing meanwhile. */
+  withOtherClient(id: string, action: () => void): void {
+    const { client } = this
+    this.renewClient(undefined, id)
+    action()
+    this.#callers.push(...this.#callers.splice(0, 1))
+    this.client = client
+  }
+
   /** The initial membership of replicas and clients. */
   get membership() {
     const roster = initialRoster(this.names)

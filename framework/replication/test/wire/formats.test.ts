@@ -320,6 +320,10 @@ describe("multi-master", () => {
       "57000163027230016901010472307e770202010168020169 eeee",
     ],
     [{ _tag: "Locate", client, requestId: 1 }, "5701016301"],
+    [
+      { _tag: "Resend", ageMs: 9, client, replica: r0, run, copy: 1, seen, envelope },
+      "5702090163027230016901010472307e770202010168020169 eeee",
+    ],
   ])
 
   pinCodec("reply", mmRequest.Reply, [

@@ -45,7 +45,7 @@ export function generateCrdtScenario(seed: number, limits: ScenarioConstraints):
     brokenLog: undefined,
     deadlineMs: random.pick([2000, 10_000]),
     windowMax: random.pick([1, 4, 64]),
-    sessionLimits: generateSessionLimits(seed),
+    sessionLimits: generateSessionLimits(seed, new Random(`sessions ${seed}`).chance(0.1) ? 2 : undefined),
     checkpointEveryBatches: random.pick([3, 10, 30, EFFECTIVELY_UNLIMITED]),
     truncationMargin: EFFECTIVELY_UNLIMITED,
     actorBytesMax: random.pick([0, 1000, EFFECTIVELY_UNLIMITED]),

@@ -22,7 +22,7 @@ import type {
 } from "../../protocol/mode.ts"
 import { CausalHistory } from "./causal-history.ts"
 import { ReplicaSelector } from "./replica-selector.ts"
-import { Reply, ClientRequest, deriveSessionId } from "./request.ts"
+import { Reply, ClientRequest, deriveSessionId, RESEND_MARK } from "./request.ts"
 import { InFlightBatch } from "./in-flight-batch.ts"
 
 /**
@@ -175,16 +175,21 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     const { place } = this.#selector
     if (place === undefined) return this.#locate(nowMs)
     if (batch.sends++ > 0) this.#counts.appendedAgain++
+    const isFirst = batch.sentTo === undefined
+    if (isFirst) batch.sentAtMs = nowMs
     const sentTo = (batch.sentTo ??= place)
     const { client } = this.#options
     const { payload: envelope, calls } = batch
     const copy = this.#nextCopy++
     const request = { _tag: "Execute", client, ...sentTo, copy, seen: this.#seen, envelope } as const
-    const bytes = encode(ClientRequest, request)
+    const statesAge = !isFirst && batch.kind === "command" && sentTo.run.endsWith(RESEND_MARK)
+    const ageMs = Math.max(0, Math.ceil(nowMs - batch.sentAtMs))
+    const bytes = encode(ClientRequest, statesAge ? { ...request, _tag: "Resend", ageMs } : request)
     batch.copies.add(copy)
     this.#session.emit({ _tag: "SendToReplica", replica: sentTo.replica, bytes, token: copy, calls })
-    if (place.replica !== sentTo.replica)
-      this.#session.emit({ _tag: "SendToReplica", replica: place.replica, bytes, calls })
+    if (place.replica === sentTo.replica) return
+    const question = encode(ClientRequest, request)
+    this.#session.emit({ _tag: "SendToReplica", replica: place.replica, bytes: question, calls })
   }
 
   #locate(nowMs: number): void {

@@ -15,31 +15,41 @@ import { causalHistoryCodec } from "./causal-history.ts"
 // Requests from clients to multi-master replicas, and their replies. They travel over core NATS, so any of
 // them may be lost.
 
+const executeFields = {
+  client,
+  replica,
+  run: text,
+  /**
+   * A number that is unique for each transmission by this client, including resends of the same batch. The
+   * transport delivers each transmission at most once.
+   */
+  copy: varint,
+  /** The writes that the client has observed. The replica waits until it has applied them. */
+  seen: causalHistoryCodec,
+  envelope: remainingBytes,
+}
+
 export const ClientRequest = union(WireFormatByte.MultiMasterCall, {
   /**
    * Asks for a batch to be executed at most once. `replica` and `run` (an incarnation id) name the only
    * replica process that may execute the batch. Any other recipient only reports whether it has a record of
    * the batch.
    */
-  Execute: {
-    client,
-    replica,
-    run: text,
-    /**
-     * A number that is unique for each transmission by this client, including resends of the same batch. The
-     * transport delivers each transmission at most once.
-     */
-    copy: varint,
-    /** The writes that the client has observed. The replica waits until it has applied them. */
-    seen: causalHistoryCodec,
-    envelope: remainingBytes,
-  },
+  Execute: executeFields,
   /** Requests a `Here` reply from each replica that is ready to serve. */
   Locate: { client, requestId: varint },
+  /**
+   * An `Execute` of which the replica may have received a copy `ageMs` ago, or later. The replica can then tell whether
+   * it may have forgotten the batch. Sent only to a process whose `run` ends with {@link RESEND_MARK}.
+   */
+  Resend: { ageMs: varint, ...executeFields },
 })
 
+/** Follows the incarnation id in the replies of a replica that reads `Resend`. */
+export const RESEND_MARK = "+"
+
 export type ClientRequest = CodecValue<typeof ClientRequest>
-export type ExecuteRequest = Extract<ClientRequest, { readonly _tag: "Execute" }>
+export type ExecuteRequest = Extract<ClientRequest, { readonly _tag: "Execute" | "Resend" }>
 
 /**
  * A replica's reply to a client. `run` is the replica's incarnation. `number` identifies the batch by the

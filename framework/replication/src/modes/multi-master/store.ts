@@ -221,6 +221,11 @@ export class ReplicaStore {
     return this.#sessions.isOpen(batch.client, batch.session) ? this.#sessions.peek(batch) : FRESH
   }
 
+  /** Whether the session of a record whose timestamp is `ms` or later may have been evicted. */
+  mayHaveEvictedSince(ms: number): boolean {
+    return this.#sessions.isFilledSince(ms)
+  }
+
   /**
    * Returns the maximum total size of the results of a batch's commands. Once the results reach this size,
    * the remaining commands of the batch are not executed and are reported as postponed.
@@ -460,19 +465,19 @@ export class ReplicaStore {
       else this.#sessions.join(parseSessionRowId(id), bytes)
       this.#rows.committed(1, bytes.length)
     }
+    this.#sessions.sortByUse()
     this.history.merge(seen)
     this.#noteTime(ms)
   }
 
   /**
    * Stores a record's command results in the session table, so that a resent batch gets the same results. The
-   * table orders sessions by the timestamps of their records, because a record has the same timestamp on
-   * every replica.
+   * table orders sessions by the latest timestamp so far, which never decreases, even if a peer's record is late.
    */
   #recordOutcomes({ client, session, number, count, settledBelow, outcomes, stamp }: OperationRecord): void {
     if (!this.#sessions.isOpen(client, session)) this.#sessions.open(session, client)
     const batch = { client, session, number, settledBelow, commands: { length: count } }
-    if (this.#sessions.admit(batch, stamp.ms)._tag !== "Fresh") return
+    if (this.#sessions.admit(batch, this.#ms)._tag !== "Fresh") return
     this.#sessions.record({ seq: stamp.ms, chain: NO_CHAIN, session, number, count, outcomes })
   }
 

@@ -1,6 +1,7 @@
 import { digest, ReplicaId } from "@lockstep/core"
 import { type VersionVector, WriterId } from "../../crdt/version.ts"
 import type { PeerMessage, IncarnationId } from "./message.ts"
+import { RESEND_MARK } from "./request.ts"
 
 /**
  * How long a restarted replica waits for its peers to confirm that it has lost none of its own records.
@@ -24,6 +25,8 @@ type Seen = PeerMessage & { readonly _tag: "Seen" }
  */
 export class WriterIdSelector {
   readonly run: IncarnationId
+  /** The name under which clients know this process. */
+  readonly publicRun: IncarnationId
   readonly #replica: ReplicaId
   /**
    * The writer id (the replica's key in version vectors) that this replica used before it restarted.
@@ -47,6 +50,7 @@ export class WriterIdSelector {
     readonly peers: () => ReadonlyArray<ReplicaId>
   }) {
     this.run = digest(of.incarnation).slice(0, 8)
+    this.publicRun = this.run + RESEND_MARK
     this.#replica = of.replica
     this.#previousWriter = of.former
     this.#peers = of.peers

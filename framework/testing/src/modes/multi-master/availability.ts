@@ -92,7 +92,7 @@ export class MultiMasterAvailabilityChecker {
 
   onRequest(replica: ReplicaId, bytes: Uint8Array): void {
     const { _tag, client } = decode(MultiMasterRequest, bytes)
-    if (_tag !== "Execute") return
+    if (_tag === "Locate") return
     const requests = this.#requests.get(client) ?? []
     requests.push({ replica, atMs: this.#world.schedule.nowMs })
     this.#requests.set(client, requests)
@@ -109,7 +109,7 @@ export class MultiMasterAvailabilityChecker {
     )
     for (const hold of open) hold.untilMs = nowMs
     const request = input._tag === "Message" ? decode(MultiMasterRequest, input.bytes) : undefined
-    if (request?._tag === "Execute" && !hasApplied(request.seen.vector)) {
+    if (request !== undefined && request._tag !== "Locate" && !hasApplied(request.seen.vector)) {
       const hold = { client: request.client, seen: request.seen.vector, fromMs: nowMs, untilMs: nowMs }
       this.#holds.push(hold)
       open.push(hold)
