@@ -98,6 +98,8 @@ export interface ActorMethod {
    * no metadata.
    */
   readonly hints: ReadonlyArray<string | undefined>
+  /** Whether an argument without a schema may hold NaN. Only `earlier/` sets it. */
+  readonly acceptsNaN?: true
   readonly implementation: (this: object, ...args: Array<unknown>) => unknown
   /** Set if the method may call other actors. */
   readonly transaction?: TransactionScope | undefined

@@ -1,7 +1,9 @@
+import { isDate } from "node:util/types"
 import {
   type CanonicalValue,
   encodeIntoSharedBuffer,
   InvalidArgument,
+  NESTING_DEPTH_MAX,
   type ByteSlice,
   Unsupported,
   requireFreeStack,
@@ -20,6 +22,12 @@ export function encodeArguments(
   member: ActorMethod,
   args: ReadonlyArray<unknown>,
 ): ByteSlice | Promise<ByteSlice> {
+  const problem = notANumberProblem(member, args)
+  if (problem !== undefined) throw new InvalidArgument(member.target, problem)
+  return encodeValidated(member, args)
+}
+
+function encodeValidated(member: ActorMethod, args: ReadonlyArray<unknown>): ByteSlice | Promise<ByteSlice> {
   const { target } = member
   if (member.args === undefined) {
     checkHints(target, member, args)
@@ -43,7 +51,8 @@ export function encodeArgumentsAtReplica(
   use: "message" | "step" | "call",
 ): ByteSlice {
   try {
-    const encoded = encodeArguments(member, args)
+    // The callee of a transaction is admitted at once, and refuses NaN under the rules of the entry.
+    const encoded = use === "call" ? encodeValidated(member, args) : encodeArguments(member, args)
     if (!(encoded instanceof Promise)) return encoded
     ignoreRejection(encoded)
     throw new InvalidArgument(member.target, `the arguments of a ${use} cannot have an asynchronous schema`)
@@ -163,4 +172,39 @@ export function argumentTypeProblem(
       return `argument ${i + 1} is a ${typeof value}, not a ${wanted}`
   }
   return undefined
+}
+
+/**
+ * Returns an error text for the first argument without a schema that holds NaN or an invalid Date. Every comparison
+ * with such a value is false, so it would pass the method's own checks and spoil the state.
+ */
+export function notANumberProblem(member: ActorMethod, args: ReadonlyArray<unknown>): string | undefined {
+  if (member.args !== undefined || member.acceptsNaN === true) return undefined
+  for (let i = 0; i < args.length; i++) {
+    const found = findNotANumber(args[i], 0)
+    if (found === "too deep") return undefined // the encoder refuses it
+    if (found !== undefined)
+      return `argument ${i + 1} holds ${found}. If that is intended, give it a schema in \`args\` that accepts it`
+  }
+  return undefined
+}
+
+/** The first part that is too deep ends the whole search, so a cyclic value costs little. */
+function findNotANumber(value: unknown, depth: number): "NaN" | "an invalid Date" | "too deep" | undefined {
+  if (typeof value !== "object" || value === null) return Number.isNaN(value) ? "NaN" : undefined
+  if (depth > NESTING_DEPTH_MAX) return "too deep"
+  for (const part of partsOf(value)) {
+    const found = findNotANumber(part, depth + 1)
+    if (found !== undefined) return found
+  }
+  return isDate(value) && Number.isNaN(value.getTime()) ? "an invalid Date" : undefined
+}
+
+/** An instance of a value class has no parts here, because its `decode` checks it. */
+function partsOf(value: object): Iterable<unknown> {
+  if (Array.isArray(value) || value instanceof Set) return value
+  if (value instanceof Map) return [...value.keys(), ...value.values()]
+  const prototype: unknown = Object.getPrototypeOf(value)
+  // `Object.prototype` of any realm has no prototype.
+  return prototype === null || Object.getPrototypeOf(prototype) === null ? Object.values(value) : []
 }

@@ -20,7 +20,7 @@ export function classUnder(
     .getOrInsertComputed(definition, () => new Map())
     .getOrInsertComputed(version, () => ({
       ...withDefaultsOf(version, definition),
-      members: version >= 5 ? definition.members : earlierMembersOf(definition, version),
+      members: earlierMembersOf(definition, version),
       earlierRules: version,
     }))
 }
@@ -43,8 +43,8 @@ function firstVersionOf(definition: ActorDefinition): number {
 
 function earlierMembersOf({ members }: ActorDefinition, version: number): ActorDefinition["members"] {
   return new Map(
-    Array.from(members, ([name, { earlier, ...member }]) => {
-      const seen = earlier ?? member
+    Array.from(members, ([name, member]) => {
+      const seen = methodAt(version, member)
       const storesNoInstances = version <= 3 && seen.workflow !== undefined
       return [name, storesNoInstances ? { ...seen, implementation: startWithoutSchemas } : seen]
     }),
@@ -57,15 +57,29 @@ function startWithoutSchemas(...args: Array<unknown>): string {
   return context.startRun(args, [])
 }
 
-/** Returns a method of another class as a sender sees it. Up to version 4, an override inherits nothing. */
+/** Returns a method of another class as a sender sees it. */
 export function methodSeenBy(sender: ActorDefinition, member: ActorMethod): ActorMethod {
-  return versionOf(sender) >= 5 ? member : (member.earlier ?? member)
+  return methodAt(versionOf(sender), member)
 }
 
 /** Returns a method as a run's rules read it. */
 export function methodUnder(rules: WorkflowRules, member: ActorMethod): ActorMethod {
-  return rules.readsDeclarations ? member : (member.earlier ?? member)
+  if (rules.version > 5) return member
+  return acceptingNaN(rules.readsDeclarations ? member : (member.earlier ?? member))
 }
+
+/** Up to version 4, an override inherits nothing. */
+function methodAt(version: number, member: ActorMethod): ActorMethod {
+  if (version > 5) return member
+  return acceptingNaN(version >= 5 ? member : (member.earlier ?? member))
+}
+
+/** Up to version 5, an argument without a schema may hold NaN. */
+function acceptingNaN(member: ActorMethod): ActorMethod {
+  return methodViews.getOrInsertComputed(member, () => ({ ...member, acceptsNaN: true }))
+}
+
+const methodViews = new WeakMap<ActorMethod, ActorMethod>()
 
 /** Whether a class has the built-in method of this name at an entry of version `semantics`. */
 export function hasBuiltIn(semantics: number, definition: ActorDefinition, name: string): boolean {
