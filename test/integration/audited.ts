@@ -7,7 +7,7 @@ const tracer = trace.getTracer("test/audited")
 const logger = logs.getLogger("test/audited")
 const counter = metrics.getMeter("test/audited").createCounter("audited.records")
 
-const Patient = z.string().refine(() => new Promise<boolean>((resolve) => setTimeout(resolve, 1, true)))
+const Patient = z.string().refine(async () => new Promise<boolean>((resolve) => setTimeout(resolve, 1, true)))
 
 /** Returns an actor class that is instrumented with the ordinary OpenTelemetry API. */
 export function auditedIn(mode: ReplicationMode) {

@@ -27,7 +27,8 @@ import { KEYS_METHOD } from "./key-listing.ts"
 import type { ActorCall, CallGate } from "./quarantine.ts"
 import { FrozenActor } from "./row.ts"
 import { answersIn, type StoredAnswers } from "./stored-answers.ts"
-import { SCHEMA_THREW, validateArgumentsAtReplica } from "./validation/enforcement.ts"
+import { type Ambient, determinismGuard } from "./guard.ts"
+import { SCHEMA_THREW, type ValidationOptions, validateArgumentsAtReplica } from "./validation/enforcement.ts"
 import { runUserCode, type UserCodeSite, UserCodeFailure } from "./user-code.ts"
 import { isDeleting } from "./action-context.ts"
 import { isEqualData } from "./values.ts"
@@ -45,6 +46,8 @@ export interface CalledMethod {
 export interface CallOrigin {
   /** The client's id. */
   readonly caller: string
+  /** The log's time, which the schemas of a state machine see. Read only if a schema asks for the time. */
+  readonly nowMs?: number
   /** Set if the call handles a message. It then has no client. */
   readonly message?: ReceivedMessage | undefined
   /** Set if the class has too many undelivered messages or open runs to accept the call. Describes the limit. */
@@ -93,7 +96,7 @@ export function isMisplaced(call: ActorCall & Pick<ArrivingCall, "isStored">, ow
 
 interface AdmissionOptions {
   readonly callers: CallerIdentityMode | undefined
-  /** Whether schemas run under the determinism guard. */
+  /** Whether the schemas of a client's call run under the determinism guard. Those of stored arguments always do. */
   readonly guardsSchemas: boolean
   /** False if several replicas may execute commands on one actor concurrently. */
   readonly supportsKeys: boolean
@@ -111,7 +114,7 @@ export class Admission {
   readonly #site: SchemaSite
 
   constructor(options: AdmissionOptions) {
-    this.#site = new SchemaSite(options, (method, args) => this.argumentsProblemOf(method, args))
+    this.#site = new SchemaSite(options, (method, args, how) => this.argumentsProblemOf(method, args, how))
     this.#options = options
   }
 
@@ -195,7 +198,7 @@ export class Admission {
       return new Refusal("StateUnsupported", isErased ? `${ERASED}: ${actor.reason}` : actor.reason)
     }
     if (!Array.isArray(sent) && !supportsKeys) return new Refusal("InvalidArgument", NO_KEYS)
-    return backlogRefusalOf(method.member, origin) ?? this.validate(method, argumentsOf(sent))
+    return backlogRefusalOf(method.member, origin) ?? this.validate(method, argumentsOf(sent), origin)
   }
 
   /**
@@ -213,17 +216,24 @@ export class Admission {
   /**
    * Applies the method's present schemas, and writes default values into `args`. The arguments may have been stored
    * under earlier code: those of messages, timers and runs pass here too.
+   *
+   * A client's call must pass every check, at the time of `origin`. Stored arguments have done so when they were sent,
+   * so their checks that read the clock are skipped: a date that had to lie in the future may have come since.
    */
-  validate(method: CalledMethod, args: Array<unknown>): Refusal | undefined {
+  validate(method: CalledMethod, args: Array<unknown>, origin?: CallOrigin): Refusal | undefined {
     const problem =
       method.member.args === undefined
-        ? this.argumentsProblemOf(method, args)
-        : this.#site.validate(method, args)
+        ? this.argumentsProblemOf(method, args, STORED)
+        : this.#site.validate(method, args, origin?.message === undefined ? origin : undefined)
     return problem === undefined ? undefined : new Refusal("InvalidArgument", problem)
   }
 
-  protected argumentsProblemOf({ member }: CalledMethod, args: Array<unknown>): string | undefined {
-    return validateArgumentsAtReplica(member, args)
+  protected argumentsProblemOf(
+    { member }: CalledMethod,
+    args: Array<unknown>,
+    how: ValidationOptions,
+  ): string | undefined {
+    return validateArgumentsAtReplica(member, args, how)
   }
 
   /** Whether the outcome of a command that has run is stored under its idempotency key. */
@@ -261,21 +271,39 @@ export function backlogRefusalOf(member: ActorMethod, origin: CallOrigin): Refus
   return new Refusal("Backlogged", backlog)
 }
 
+const STORED: ValidationOptions = { needsEveryCheck: false }
+const FROM_CLIENT: ValidationOptions = { needsEveryCheck: true }
+
 /** The site of the schemas that are running. One instance serves all calls. */
 class SchemaSite implements UserCodeSite {
   readonly kind = "schema"
   readonly key = undefined
-  readonly isDeterministic: boolean
+  readonly #guardsSchemas: boolean
   #method: CalledMethod | undefined
+  /** Undefined for stored arguments. */
+  #origin: CallOrigin | undefined
+  readonly #ambient: Ambient = {
+    now: () => this.#origin?.nowMs ?? unavailable("the clock"),
+    random: () => unavailable("Math.random"),
+  }
   #problem: string | undefined
   readonly #validate: (method: CalledMethod, args: Array<unknown>) => void
 
   constructor(
     { guardsSchemas }: AdmissionOptions,
-    problemOf: (method: CalledMethod, args: Array<unknown>) => string | undefined,
+    problemOf: (method: CalledMethod, args: Array<unknown>, how: ValidationOptions) => string | undefined,
   ) {
-    this.#validate = (method, args) => void (this.#problem = problemOf(method, args))
-    this.isDeterministic = guardsSchemas
+    this.#validate = (method, args) =>
+      void (this.#problem = problemOf(method, args, this.#origin === undefined ? STORED : FROM_CLIENT))
+    this.#guardsSchemas = guardsSchemas
+  }
+
+  get isDeterministic(): boolean {
+    return this.#guardsSchemas || this.#origin === undefined
+  }
+
+  get ambient(): Ambient | undefined {
+    return this.#origin && this.#ambient
   }
 
   get rules(): UserCodeSite["rules"] {
@@ -291,14 +319,20 @@ class SchemaSite implements UserCodeSite {
   }
 
   /** Returns the reason why the arguments are invalid. The validators themselves judge a violation of determinism. */
-  validate(method: CalledMethod, args: Array<unknown>): string | undefined {
+  validate(method: CalledMethod, args: Array<unknown>, origin: CallOrigin | undefined): string | undefined {
     if (this.#method !== method) this.#method = method
+    this.#origin = origin
+    if (origin === undefined) determinismGuard.install() // only a state machine has done so already
     this.#problem = SCHEMA_THREW
     const failure = runUserCode(this, this.#validate, method, args)
     if (UserCodeFailure.is(failure) && method.member.form.kind !== "legacy" && isStackOverflow(failure.error))
       return "a schema has overflowed the stack"
     return this.#problem
   }
+}
+
+function unavailable(source: string): never {
+  throw new TypeError(`a schema cannot use ${source} on a replica`)
 }
 
 const ERASED =

@@ -134,7 +134,7 @@ export class ActorMethodInvoker {
     const sent = readArguments(method.member, readerOf(command))
     if (typeof sent === "string") return writeRefusedOutcome(writer, "InvalidArgument", sent)
     const args = argumentsOf(sent)
-    const refusal = this.#admission.validate(method, args)
+    const refusal = this.#admission.validate(method, args, position)
     if (refusal !== undefined) return writeRefusedOutcome(writer, refusal.reason, refusal.detail)
     this.run(writer, method, resident, args, position)
   }

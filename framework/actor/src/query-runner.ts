@@ -44,7 +44,7 @@ export class QueryRunner {
     if (args instanceof Refusal) return refuse(writer, args)
     if (!Array.isArray(args)) return false
     const refusal = this.#admission.decide(target, args, stored, undefined, position)
-    if (refusal instanceof Refusal) return refuse(writer, refusal)
+    if (refusal instanceof Refusal) return !position.needsEntry && refuse(writer, refusal)
     const actor = stored ?? this.#runner.create(writer, target, call.key, position)?.actor
     const read = (view: object, membrane: Membrane): boolean =>
       this.#invoker.runOnView(

@@ -98,7 +98,7 @@ export function runTransaction(
   const difference = check(() => {
     const second = new Transaction(host, { ...position, observer: undefined })
     const again = argumentsOf(readArguments(target.member, readerOf(command)) as Array<unknown>) // as the first time
-    host.admission.validate(target, again)
+    host.admission.validate(target, again, position)
     writer.truncate(start)
     ownWork.repeats++
     determinismGuard.silently(() => second.run(writer, target, command.key, actor, again))

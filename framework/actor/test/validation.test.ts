@@ -1,12 +1,12 @@
-import { Command, defineActor, Replicated, schemaWarnings } from "@lockstep/actor"
+import { Command, defineActor, type Determinism, Replicated, schemaWarnings } from "@lockstep/actor"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import { Schema } from "effect"
 import * as v from "valibot"
-import { describe, expect, it, vi } from "vitest"
+import { describe, expect, it } from "vitest"
 import { z } from "zod"
-import { mode, returned, Stage } from "./stage.ts"
+import { mode, returned, Stage, START_MS } from "./stage.ts"
 
-function echoOf(schema: StandardSchemaV1) {
+function echoOf(schema: StandardSchemaV1, determinism: Determinism = "guarded") {
   @Replicated({ name: "Echo", version: 1, mode })
   class Echo {
     @Command({ args: [schema] })
@@ -14,8 +14,9 @@ function echoOf(schema: StandardSchemaV1) {
       return Array.isArray(value) ? value.push(0) : value
     }
   }
-  const stage = new Stage("guarded", Echo)
+  const stage = new Stage(determinism, Echo)
   return {
+    stage,
     send: (...args: Array<unknown>) => stage.call(Echo, "echo", ...args),
     warnings: schemaWarnings(defineActor(Echo)),
   }
@@ -24,6 +25,8 @@ function echoOf(schema: StandardSchemaV1) {
 const refused = { _tag: "Refused", reason: "InvalidArgument" }
 const effect = Schema.toStandardSchemaV1
 const Positive = Schema.Number.check(Schema.isGreaterThan(0))
+const isFuture = (ms: number): boolean => ms > Date.now()
+const future = z.number().refine(isFuture)
 const double = z
   .int()
   .max(5)
@@ -101,18 +104,53 @@ describe("replica-side validation", () => {
     expect(warnings).toHaveLength(1)
   })
 
-  it.each<[string, z.ZodNumber]>([
-    ["calls Date.now", z.number().refine((ms) => ms > Date.now())],
-    ["is asynchronous", z.number().refine(() => Promise.reject(new Error("no database here")))],
-  ])("skips a check that %s, warns once, and enforces the others", (reason, schema) => {
-    using warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined)
-    const { send } = echoOf(schema.refine((n) => n > 0))
-    expect([send(1), send(-1)]).toMatchObject([returned(1), refused])
-    expect(warn.mock.calls).toEqual([[expect.stringContaining(reason), "LockstepWarning"]])
+  it.each<[string, StandardSchemaV1]>([
+    ["Zod", future],
+    ["Valibot", v.pipe(v.number(), v.check(isFuture))],
+    ["Effect", effect(Schema.Number.check(Schema.makeFilter(isFuture)))],
+  ])("gives a check of %s the log's time", (_, schema) => {
+    const { send } = echoOf(schema)
+    expect([send(START_MS + 100), send(START_MS)]).toMatchObject([returned(START_MS + 100), refused])
   })
 
-  it("refuses a call that needs a default from the clock", () => {
-    const { send } = echoOf(z.object({ at: z.number().default(() => Date.now()) }))
+  it("gives the log's time to a default and a transform, also when a call runs again", () => {
+    const stamped = z.object({ at: z.number().default(() => Date.now()) })
+    expect(echoOf(stamped, "checked").send({})).toEqual(returned({ at: START_MS + 1 }))
+    const ageMs = z.number().transform((ms) => Date.now() - ms)
+    expect(echoOf(ageMs, "checked").send(START_MS, [0])).toEqual(returned(1))
+  })
+
+  it.each<[string, StandardSchemaV1]>([
+    ["is asynchronous", z.number().refine(() => Promise.reject(new Error("no database here")))],
+    ["is asynchronous", z.number().superRefine(async () => undefined)],
+    ["calls crypto.randomUUID", z.number().refine(() => crypto.randomUUID() !== "")],
+    ["randomness", z.number().refine(() => Math.random() < 2)],
+  ])("refuses a call with a check that it cannot run: %s", (reason, schema) => {
+    const { send, stage } = echoOf(schema)
+    expect(send(1)).toMatchObject({ ...refused, detail: expect.stringContaining(reason) })
+    stage.semantics = 5
+    expect(send(1)).toEqual(returned(1))
+  })
+
+  it("checks a long list with Effect at once", () => {
+    const list = Array.from({ length: 20_000 }, () => ({ n: 1 }))
+    const { send } = echoOf(effect(Schema.Array(Schema.Struct({ n: Positive }))))
+    expect([send(list), send([...list, { n: 0 }])]).toMatchObject([returned(20_001), refused])
+  })
+
+  it("skips only the clock's checks for a message, whose sender has run them, and for an old entry", () => {
+    const { send, stage } = echoOf(future.refine((ms) => ms > 0))
+    stage.semantics = 5
+    expect([send(1), send(-1)]).toMatchObject([returned(1), refused])
+    stage.semantics = undefined
+    const sender = { group: "main", type: "Echo", key: "bob" }
+    stage.position = { message: { id: "m", sender, kind: "request", missed: 0 } }
+    expect([send(1), send(-1)]).toMatchObject([returned(1), refused])
+  })
+
+  it("refuses a call of an old entry that needs a default from the clock", () => {
+    const { send, stage } = echoOf(z.object({ at: z.number().default(() => Date.now()) }))
+    stage.semantics = 5
     expect([send({ at: 1 }), send({}), send()]).toMatchObject([returned({ at: 1 }), refused, refused])
   })
 

@@ -20,7 +20,7 @@ import { argumentCountProblem } from "../argument-bytes.ts"
 import { argumentsOf } from "../idempotency.ts"
 import { hasInstanceIndexesArgument } from "../rehydrate.ts"
 import { FrozenActor } from "../row.ts"
-import { validateArgumentsAtReplica } from "../validation/enforcement.ts"
+import { validateArgumentsAtReplica, type ValidationOptions } from "../validation/enforcement.ts"
 import { versionOf } from "./class-view.ts"
 
 /** A state machine's admission, which also makes the checks of earlier execution rules, in their order. */
@@ -79,9 +79,10 @@ export class ReplayingAdmission extends Admission {
     return super.decide(method, sent, actor, keys, origin)
   }
 
-  /** Version 2 applies no schemas. */
-  override validate(method: CalledMethod, args: Array<unknown>): Refusal | undefined {
-    return versionOf(method.definition) <= 2 ? undefined : super.validate(method, args)
+  /** Version 2 applies no schemas. Up to version 5, every call skips the checks that stored arguments skip. */
+  override validate(method: CalledMethod, args: Array<unknown>, origin?: CallOrigin): Refusal | undefined {
+    const version = versionOf(method.definition)
+    return version <= 2 ? undefined : super.validate(method, args, version <= 5 ? undefined : origin)
   }
 
   /** Version 2 forgets the key of a call that it has refused after running it, although the changes stay. */
@@ -100,9 +101,15 @@ export class ReplayingAdmission extends Admission {
   }
 
   /** Up to version 3, a stored call's instances do not survive a new parameter, and a refusal lists no issues. */
-  protected override argumentsProblemOf(method: CalledMethod, args: Array<unknown>): string | undefined {
-    if (versionOf(method.definition) > 3) return super.argumentsProblemOf(method, args)
-    const problem = validateArgumentsAtReplica(method.member, args, hasInstanceIndexesArgument)
+  protected override argumentsProblemOf(
+    method: CalledMethod,
+    args: Array<unknown>,
+    how: ValidationOptions,
+  ): string | undefined {
+    if (versionOf(method.definition) > 3) return super.argumentsProblemOf(method, args, how)
+    const problem = validateArgumentsAtReplica(method.member, args, {
+      endsWithIndexes: hasInstanceIndexesArgument,
+    })
     return problem?.replace(/^(argument \d+ does not match its schema).*/s, "$1")
   }
 }

@@ -21,7 +21,7 @@ export type SchemaCheckSkippedCallback = (reason: string) => void
 
 /**
  * Runs a user-defined check from an argument schema, and returns the check's result. If the check is
- * asynchronous or calls a nondeterministic API such as `Date.now`, calls `onSkip` and returns undefined
+ * asynchronous or calls a nondeterministic API such as `crypto.randomUUID`, calls `onSkip` and returns undefined
  * instead. All replicas skip the same checks.
  */
 export function runCustomSchemaCheck<Result>(

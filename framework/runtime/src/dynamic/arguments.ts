@@ -1,4 +1,4 @@
-import type { ApiMethod, ApiParameter, JsonSchema } from "../description/api.ts"
+import type { ApiMethod, ApiParameter } from "../description/api.ts"
 import {
   InvalidJson,
   isJsonArray,
@@ -9,7 +9,7 @@ import {
   pathOf,
   readJson,
 } from "../description/json.ts"
-import { isAny, isStrict } from "../description/schema/forms.ts"
+import { isAny } from "../description/schema/forms.ts"
 import type { Validator } from "../description/schema/validator.ts"
 
 /**
@@ -52,11 +52,10 @@ async function compile(method: ApiMethod): Promise<ReadonlyArray<Validator | und
   // Ajv is slow to load, and many programs never need it.
   const loaded = schemas.every(isAny) ? undefined : await import("../description/schema/validator.ts")
   // Replicas check little or nothing for a method without `args`.
-  const rigourOf = (schema: JsonSchema) =>
-    method.transforms === undefined || isStrict(schema) ? "strict" : "tolerant"
+  const rigour = method.transforms === undefined ? "strict" : "tolerant"
   const validators =
     VALIDATORS.get(method) ??
-    schemas.map((schema) => (isAny(schema) ? undefined : loaded?.validatorOf(schema, rigourOf(schema))))
+    schemas.map((schema) => (isAny(schema) ? undefined : loaded?.validatorOf(schema, rigour)))
   VALIDATORS.set(method, validators)
   return validators
 }

@@ -138,8 +138,8 @@ it("nothing is left to replicas that cannot check it", async () => {
       v.checkAsync(async () => true),
     ),
   )
-  for (const method of [withoutArgs, asynchronous])
-    await expect(argumentsFromJson(method, [{ $number: "NaN" }])).rejects.toThrow("must be a number")
+  await expect(argumentsFromJson(withoutArgs, [{ $number: "NaN" }])).rejects.toThrow("must be a number")
+  await expect(argumentsFromJson(asynchronous, [1])).rejects.toThrow("has an asynchronous check")
 })
 
 it("long strings and bytes are checked in linear time", async () => {

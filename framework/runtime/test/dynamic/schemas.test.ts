@@ -148,12 +148,19 @@ describe("a schema", () => {
     expect(argumentSchemaOf(standard)).toEqual({ schema, isOptional: false, needsWholeSchema: true })
   })
 
-  it("with an asynchronous check is checked without it, and one with an asynchronous transform is refused", async () => {
+  it("with an asynchronous check is refused, by the gateway and by the replicas", async () => {
     const checked = z.string().refine(async () => true)
-    expect(argumentSchemaOf(checked)).toMatchObject({ schema: { type: "string" }, needsWholeSchema: false })
-    await expect(argumentsFromJson(methodOf(checked.trim()), ["a"])).rejects.toThrow(
-      "order has an asynchronous transform",
-    )
+    for (const schema of [checked, checked.trim(), z.object({ checked })]) {
+      expect(argumentSchemaOf(schema).needsWholeSchema).toBe(true)
+      await expect(argumentsFromJson(methodOf(schema), ["a"])).rejects.toThrow(
+        "order has an asynchronous check or transform",
+      )
+    }
+  })
+
+  it("of a Buffer needs the replicas to run it, because they skip its checks otherwise", () => {
+    const small = z.instanceof(Buffer).refine(({ length }) => length < 10)
+    expect(argumentSchemaOf(small).needsWholeSchema).toBe(true)
   })
 
   it("names the problem in the member of a union that was meant", async () => {

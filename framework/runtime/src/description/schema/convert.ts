@@ -23,14 +23,13 @@ export interface ArgumentSchema {
 export function argumentSchemaOf(standard: StandardSchema, values: ValueClasses = NO_VALUES): ArgumentSchema {
   const walk = new SchemaWalk("argument", values)
   const schema = convert(standard, walk)
-  // Replicas cannot wait for a transform, and the method must not receive a value that has missed it.
-  if (walk.hasTransform && walk.isAsynchronous)
-    return { schema: TYPED_ONLY, isOptional: false, needsWholeSchema: true }
-  const defined = walk.finish(forms.withoutUndefined(schema))
+  const isOptional = forms.admitsUndefined(schema)
+  // Replicas cannot wait, and the method must not receive a value that has missed a part of its schema.
+  if (walk.isAsynchronous) return { schema: TYPED_ONLY, isOptional, needsWholeSchema: true }
   return {
-    schema: walk.isAsynchronous ? forms.strict(defined) : defined,
-    isOptional: forms.admitsUndefined(schema),
-    needsWholeSchema: walk.needsWholeSchema && !walk.isAsynchronous,
+    schema: walk.finish(forms.withoutUndefined(schema)),
+    isOptional,
+    needsWholeSchema: walk.needsWholeSchema,
   }
 }
 
@@ -88,7 +87,7 @@ function fromOtherLibrary({ "~standard": standard }: StandardSchema, walk: Schem
 
 const TYPED_ONLY: JsonSchema = {
   ...forms.NEVER,
-  description: "has an asynchronous transform, which only a client with the class's code can run",
+  description: "has an asynchronous check or transform, which only a client with the class's code can run",
 }
 
 const DESIGN_TYPES: ReadonlyMap<unknown, JsonSchema> = new Map<unknown, JsonSchema>([

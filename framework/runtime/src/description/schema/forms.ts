@@ -146,15 +146,6 @@ export function isCoercing(schema: JsonSchema): boolean {
   return schema["x-coerces"] === true
 }
 
-/** Marks an argument's schema whose source the replicas may skip. Nothing else then checks the argument. */
-export function strict(schema: JsonSchema): JsonSchema {
-  return isAny(schema) ? schema : { ...schema, "x-strict": true }
-}
-
-export function isStrict(schema: JsonSchema): boolean {
-  return schema["x-strict"] === true
-}
-
 /** Adds a regular expression. JSON Schema has no flags, so one that depends on a flag is left to the replicas. */
 export function withPattern(
   schema: JsonSchema,

@@ -6,8 +6,6 @@ import { ANY, coercing, optional } from "./forms.ts"
 export class SchemaWalk {
   /** Whether replicas check a value fully only if they run the whole schema, as they must for a transform. */
   needsWholeSchema = false
-  /** Whether a part changes its input. */
-  hasTransform = false
   isAsynchronous = false
   /** The default for an object's undeclared fields. */
   others: "closed" | "open"
@@ -61,7 +59,7 @@ export class SchemaWalk {
 
   /** Records a transform. `run` is its function, if the library shows it. */
   noteTransform(run?: unknown): void {
-    this.hasTransform = this.needsWholeSchema = true
+    this.needsWholeSchema = true
     this.noteCallback(run)
   }
 

@@ -61,6 +61,8 @@ export function fromZod(schema: ZodSchema, walk: SchemaWalk): JsonSchema {
       if (check === "overwrite") walk.noteTransform()
       walk.noteCallback(fn)
     }
+    // Replicas otherwise skip a Buffer's checks, and the union that contains it.
+    if (schema._zod.bag.Class === Buffer) walk.needsWholeSchema = true
     const converted =
       containerOf(schema, walk) ??
       wrapperOf(schema, walk) ??
