@@ -270,6 +270,10 @@ describe.each([
       { stuck: "quarantine" },
     )
     expect(outcome).toMatchObject({ detail: expect.stringContaining("was used for another call") })
+    expect(errorOf(outcome)).toMatchObject({
+      tookEffect: "unknown",
+      message: expect.stringMatching(/arguments\. Check what that call has done.*may have taken effect/),
+    })
   })
 })
 

@@ -34,11 +34,13 @@ export function readArguments(
     throw cause
   }
   const args = keyed?.args ?? sent
-  if (!Array.isArray(args)) return "the arguments are not a list"
+  if (!Array.isArray(args)) return NOT_A_LIST
   // queries change nothing, so they are not deduplicated
   if (keyed !== undefined && member.kind === "command") return keyed
   return args // freshly decoded, so safe to mutate
 }
+
+export const NOT_A_LIST = "the arguments are not a list"
 
 /** Returns an error text if the method does not accept this number of arguments. */
 export function argumentCountProblem(member: ActorMethod, args: ReadonlyArray<unknown>): string | undefined {

@@ -1,7 +1,7 @@
 import { InvalidArgument, ACTOR_KEY_LENGTH_MAX, type ByteSlice, withUnreadKey } from "@lockstep/core"
 import { encodeArguments } from "./arguments.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
-import { checkIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
+import { checkIdempotencyKey, passedDigestOf, withIdempotencyKey } from "./idempotency.ts"
 import type { ParametersWithoutContext } from "./actor-context.ts"
 import type { Overloads } from "./signature.ts"
 import type { RunHandle } from "./workflow/run-handle.ts"
@@ -89,15 +89,18 @@ export function createClientMethods<Result>(
   for (const member of definition.members.values()) {
     const callee: ActorCallTarget = { definition, member, key }
     const isKeyed = idempotencyKey !== undefined && member.kind === "command"
-    const send = (args: ByteSlice): Promise<Result> =>
-      invoke(callee, isKeyed ? withIdempotencyKey(member, args, idempotencyKey) : args)
+    const send = (args: ByteSlice, passed: string | undefined): Promise<Result> =>
+      invoke(callee, isKeyed ? withIdempotencyKey(member, args, idempotencyKey, passed) : args)
     // An earlier version of the schemas may have accepted the same call.
     const refuse = (cause: unknown): Promise<never> =>
       Promise.reject(isKeyed && cause instanceof InvalidArgument ? withUnreadKey(cause) : cause)
     methods[member.name] = (...given) => {
       try {
+        const passed = isKeyed ? passedDigestOf(member, given) : undefined
         const args = encodeArguments(member, given)
-        return args instanceof Promise ? args.then(send, refuse) : send(args)
+        return args instanceof Promise
+          ? args.then((later) => send(later, passed), refuse)
+          : send(args, passed)
       } catch (cause) {
         return refuse(cause)
       }

@@ -130,7 +130,7 @@ export class IdempotencyCache {
    * digest.
    */
   outcomeOf(
-    { key, digest: requestedDigest, owner }: IdempotentCall,
+    { key, digest: requestedDigest, passed, owner }: IdempotentCall,
     retention: KeyRetention,
     isEquivalent?: (digest: string) => boolean,
   ): Uint8Array | undefined {
@@ -141,6 +141,7 @@ export class IdempotencyCache {
         "InvalidArgument",
         `the idempotency key ${JSON.stringify(key)} was already used by another caller: use a different key, or set idempotencyKeys: "shared" in @Replicated`,
       )
+    if (passed !== undefined && answer.passed === passed) return answer.outcome
     if (answer.callDigest === requestedDigest || isEquivalent?.(answer.callDigest) === true)
       return answer.outcome
     return encodeRefusedOutcome(
@@ -161,7 +162,7 @@ export class IdempotencyCache {
 
   /** Caches the outcome of a call that was just executed, and removes expired entries. */
   add(
-    { key, digest: callDigest, owner }: IdempotentCall,
+    { key, digest: callDigest, passed, owner }: IdempotentCall,
     outcomeBytes: Uint8Array,
     retention: KeyRetention,
   ): void {
@@ -170,7 +171,7 @@ export class IdempotencyCache {
     this.#delete(key)
     const outcome =
       outcomeBytes.length > ANSWER_BYTES_MAX ? tooLarge(outcomeBytes.length) : new Uint8Array(outcomeBytes)
-    all.set(copyString(key), { callDigest, outcome, atMs: Math.floor(nowMs), owner })
+    all.set(copyString(key), { callDigest, passed, outcome, atMs: Math.floor(nowMs), owner })
     this.#bytes += key.length + outcome.length
     this.#expireArchive(retention)
     if (this.#archive === undefined && !retention.mayBeginArchive) {
@@ -232,6 +233,8 @@ export class IdempotencyCache {
 interface CachedOutcome {
   /** The digest of the call's method name and arguments. */
   readonly callDigest: string
+  /** See `IdempotentCall.passed`. */
+  readonly passed?: string | undefined
   readonly outcome: Uint8Array
   readonly atMs: number
   readonly owner?: string | undefined
@@ -242,7 +245,8 @@ type KeyedOutcome = readonly [key: string, answer: CachedOutcome]
 /**
  * The key of the special entries, which is no valid idempotency key. A first one points to the archive, in place of its
  * digest. A last one records which caller owns each key. Lockstep 0.2.0 skips the first, and earlier versions keep the
- * last like any other entry.
+ * last like any other entry. The last one also has each `passed`, under a time that is 1 ms later than its answer's.
+ * Lockstep 0.3.0 ignores a record with another time, so it can still read the row.
  */
 const SPECIAL = ""
 
@@ -253,15 +257,20 @@ function writeAnswers(answers: Iterable<KeyedOutcome>, archive?: AnswerArchive):
   let latestMs = 0
   for (const [key, answer] of answers) {
     writeAnswer(writer, key, answer)
-    if (answer.owner === undefined) continue
-    owners.string(key)
-    owners.varint(answer.atMs)
-    owners.string(answer.owner)
-    latestMs = answer.atMs
+    const { owner, passed, atMs } = answer
+    if (owner !== undefined) writeNote(owners, key, atMs, owner)
+    if (passed !== undefined) writeNote(owners, key, atMs + 1, passed)
+    if ((owner ?? passed) !== undefined) latestMs = atMs
   }
   if (owners.length > 0)
     writeAnswer(writer, SPECIAL, { callDigest: "", outcome: owners.view(), atMs: latestMs })
   return new Uint8Array(writer.view())
+}
+
+function writeNote(writer: ByteWriter, key: string, atMs: number, text: string): void {
+  writer.string(key)
+  writer.varint(atMs)
+  writer.string(text)
 }
 
 function writeAnswer(writer: ByteWriter, key: string, { callDigest, outcome, atMs }: CachedOutcome): void {
@@ -285,9 +294,10 @@ function readAnswers(row: Uint8Array): Map<string, CachedOutcome> {
   const owners = new ByteReader(answers.get(SPECIAL)?.outcome ?? new Uint8Array())
   answers.delete(SPECIAL)
   while (owners.remaining > 0) {
-    const [key, atMs, owner] = [owners.string(), owners.varint(), owners.string()]
+    const [key, atMs, text] = [owners.string(), owners.varint(), owners.string()]
     const answer = answers.get(key)
-    if (answer?.atMs === atMs) answers.set(key, { ...answer, owner })
+    if (answer?.atMs === atMs) answers.set(key, { ...answer, owner: text })
+    else if (answer?.atMs === atMs - 1) answers.set(key, { ...answer, passed: text })
   }
   return answers
 }

@@ -37,6 +37,7 @@ export { DELETED_ROW, isDeletedRow, isTombstone, TombstoneIndex } from "./deleti
 export { type Dependency, dependency, type InjectionToken, provide, type Provider } from "./dependency.ts"
 export { type Duration, millisecondsOf } from "./duration.ts"
 export { classUnder, methodUnder } from "./earlier/class-view.ts"
+export { callForEarlierRules } from "./earlier/keyed-call.ts"
 export { type ErasedActor, repairOrRescue } from "./earlier/erasure.ts"
 export { answersRefusedMessages, outcomeFilterOf } from "./earlier/outcome-filter.ts"
 export { rulesOfNewRun, type WorkflowRules, workflowRulesOf } from "./earlier/workflow-rules.ts"
@@ -52,7 +53,13 @@ export {
 } from "./guard.ts"
 export { HttpRequest, type HttpRequestOptions, requestOptionsOf } from "./http-request.ts"
 export { type ArrivingCall, isMisplaced } from "./admission.ts"
-export { checkIdempotencyKey, hasIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
+export {
+  checkIdempotencyKey,
+  hasIdempotencyKey,
+  isKeyConflict,
+  passedDigestOf,
+  withIdempotencyKey,
+} from "./idempotency.ts"
 export { Injector } from "./injector.ts"
 export type { UncaughtError } from "./invoker.ts"
 export { KeyIndex, type StoredRowIds } from "./key-index.ts"

@@ -139,7 +139,10 @@ describe("a rendered gateway of a signed project with two groups, step by step",
       key: "order-1",
       args: [7],
     })
-    expect(other).toMatchObject({ status: 409, body: { code: "IdempotencyKeyReused", tookEffect: "no" } })
+    expect(other).toMatchObject({
+      status: 409,
+      body: { code: "IdempotencyKeyReused", tookEffect: "unknown" },
+    })
     expect(await asWeb("Account/cy/charge", [7], "order-1")).toEqual({ status: 200, body: 7 })
   })
 

@@ -68,7 +68,7 @@ describe("a call", () => {
     expect(await resultOf(post("/once/deposit", "[5]", { "IDEMPOTENCY-KEY": "k 1" }))).toBe(5)
     expect(await resultOf(post("/once/deposit", "[5]", { "Idempotency-Key": '"k 1"' }))).toBe(5)
     const reused = await problemOf(post("/once/deposit", "[6]", { "Idempotency-Key": "k 1" }))
-    expect(reused).toMatchObject({ status: 409, code: "IdempotencyKeyReused", tookEffect: "no" })
+    expect(reused).toMatchObject({ status: 409, code: "IdempotencyKeyReused", tookEffect: "unknown" })
   })
 
   it.each([

@@ -16,7 +16,7 @@ import {
   Refusal,
   type SentCall,
 } from "../admission.ts"
-import { argumentCountProblem } from "../argument-bytes.ts"
+import { argumentCountProblem, NOT_A_LIST } from "../argument-bytes.ts"
 import { argumentsOf } from "../idempotency.ts"
 import { hasInstanceIndexesArgument } from "../rehydrate.ts"
 import { FrozenActor } from "../row.ts"
@@ -51,7 +51,10 @@ export class ReplayingAdmission extends Admission {
     return answer === given ? refusal : answer
   }
 
-  /** Up to version 3, a full backlog precedes every other check. Version 2 counts the arguments here. */
+  /**
+   * Up to version 3, a full backlog precedes every other check. Version 2 counts the arguments here.
+   * Up to version 5, a call with `passed` is malformed.
+   */
   override read(
     method: CalledMethod,
     args: ByteReader,
@@ -61,7 +64,9 @@ export class ReplayingAdmission extends Admission {
     const version = versionOf(method.definition)
     const backlogged = version <= 3 ? backlogRefusalOf(method.member, origin) : undefined
     const sent = backlogged ?? super.read(method, args, origin, form)
-    if (version > 2 || sent instanceof Refusal) return sent
+    if (version > 5 || sent instanceof Refusal) return sent
+    if (!Array.isArray(sent) && sent.passed !== undefined) return new Refusal("InvalidArgument", NOT_A_LIST)
+    if (version > 2) return sent
     const miscount = argumentCountProblem(method.member, argumentsOf(sent))
     return miscount === undefined ? sent : new Refusal("InvalidArgument", miscount)
   }

@@ -1,4 +1,4 @@
-import { type ActorCallTarget, decodeResult, hasIdempotencyKey } from "@lockstep/actor"
+import { type ActorCallTarget, decodeResult, hasIdempotencyKey, isKeyConflict } from "@lockstep/actor"
 import {
   ActorError,
   type CanonicalValue,
@@ -130,6 +130,8 @@ export class PendingCall implements SubmittedCall {
         return this.reject(outcome.code === "Interrupted" ? this.withUnreadKey(error) : error)
       }
       case "Refused": {
+        if (outcome.reason === "InvalidArgument" && isKeyConflict(outcome.detail))
+          return this.reject(keyConflictErrorOf(this.callee, outcome.detail))
         const error = refusalErrorOf(this.callee, outcome)
         // A transaction's callee may be forbidden too, after the key has been looked up.
         const isUnread = PRECEDES_KEY.has(outcome.reason) && outcome.isUndone !== true
@@ -154,6 +156,13 @@ export class PendingCall implements SubmittedCall {
 
 /** The refusals that a replica gives without a look at the call's idempotency key. */
 const PRECEDES_KEY: ReadonlySet<RefusalReason> = new Set(["Forbidden", "UnknownActor", "UnknownMethod"])
+
+/** The call that has used the key may be the same command, so the error must not advise a new key without a look. */
+function keyConflictErrorOf(callee: ActorCallTarget, detail: string): LockstepError {
+  const cause = detail.replace(/: give each call its own$/, "")
+  const advice = "Check what that call has done before you use a new key"
+  return withUnreadKey(new InvalidArgument(describeCallee(callee), `${cause}. ${advice}`))
+}
 
 function actorErrorOf(callee: ActorCallTarget, outcome: Outcome & { _tag: "Threw" }): ActorError {
   const { code, data, isUndone } = outcome

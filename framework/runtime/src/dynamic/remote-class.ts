@@ -6,6 +6,7 @@ import {
   checkIdempotencyKey,
   defineActor,
   encodeArguments,
+  passedDigestOf,
   withIdempotencyKey,
 } from "@lockstep/actor"
 import {
@@ -163,10 +164,11 @@ function encodeCall(
   args: ReadonlyArray<unknown>,
   idempotencyKey: string | undefined,
 ): ByteSlice {
+  const isKeyed = idempotencyKey !== undefined && member.kind === "command"
+  const passed = isKeyed ? passedDigestOf(member, args) : undefined
   const bytes = encodeArguments(member, args) as ByteSlice // the schemas of a declared class are synchronous
-  if (idempotencyKey === undefined) return bytes
-  checkIdempotencyKey(member.target, idempotencyKey)
-  return member.kind === "query" ? bytes : withIdempotencyKey(member, bytes, idempotencyKey)
+  if (idempotencyKey !== undefined) checkIdempotencyKey(member.target, idempotencyKey)
+  return isKeyed ? withIdempotencyKey(member, bytes, idempotencyKey, passed) : bytes
 }
 
 function readSession<Result>({ target }: ActorMethod, text: string, read: () => Result): Result {
