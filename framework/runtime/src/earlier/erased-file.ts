@@ -4,6 +4,7 @@ import { createInterface } from "node:readline"
 import { decode, digest, encode } from "@lockstep/core"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "../storage/file-names.ts"
+import { PRIVATE_FILE_MODE } from "../storage/private-files.ts"
 
 /** A file that a replica has written for `lockstep rescue`. */
 export interface ErasedFile {
@@ -49,7 +50,7 @@ export function erasedFileNameOf(of: ReplicaLocation, logId: string, range?: Era
 /** A line begins with its separator, because the one before it may be torn. */
 export function appendErased(path: string, record: unknown): void {
   const text = encode(record).toString("base64")
-  appendFileSync(path, `\n${digest(text)} ${text}`)
+  appendFileSync(path, `\n${digest(text)} ${text}`, { mode: PRIVATE_FILE_MODE })
 }
 
 /** Skips damaged lines. */

@@ -11,6 +11,7 @@ import { appendErased, erasedFileNameOf, erasedFilesIn } from "./erased-file.ts"
 import { fileStemOf } from "../storage/file-names.ts"
 import { fsyncDirectory, fsyncPath } from "../storage/synced.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import { createPrivateFile } from "../storage/private-files.ts"
 
 interface SaverSetup {
   readonly connection: Connection
@@ -121,7 +122,7 @@ export class ErasureSaver {
     if (bavail * bsize < 2 * state.bytes) throw new Error(`${dataDir} needs ${2 * state.bytes} free bytes`)
     const unfinished = `${this.#marker}.new`
     try {
-      writeFileSync(unfinished, "")
+      createPrivateFile(unfinished)
       appendErased(unfinished, group)
       await readLogRange(connection, { group: group.group, partition, after, end }, (entries) => {
         if (this.#isClosed) throw new Error("the replica has stopped")

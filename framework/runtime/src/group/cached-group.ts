@@ -1,8 +1,9 @@
-import { existsSync, mkdirSync, readFileSync } from "node:fs"
+import { existsSync, readFileSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { Epoch, GroupName, Malformed, ReplicaId, type Roster } from "@lockstep/core"
 import type { GroupDescriptor, GroupPurpose } from "@lockstep/nats"
 import { replaceFileAtomically } from "../storage/synced.ts"
+import { createPrivateFolder } from "../storage/private-files.ts"
 
 /**
  * A copy of the group's configuration, stored in a replica's `dataDir`. The original is in the log's
@@ -27,7 +28,7 @@ export class GroupDescriptorCache {
   write(group: GroupDescriptor): void {
     const text = encodeGroupDescriptor(group)
     if (existsSync(this.#file) && readFileSync(this.#file, "utf8") === text) return
-    mkdirSync(dirname(this.#file), { recursive: true })
+    createPrivateFolder(dirname(this.#file))
     replaceFileAtomically(this.#file, text)
   }
 }

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, readFileSync } from "node:fs"
+import { existsSync, readFileSync } from "node:fs"
 import { dirname, join } from "node:path"
 import {
   type ActorClass,
@@ -34,6 +34,7 @@ import {
 } from "../classes/class-data.ts"
 import { replaceFileAtomically } from "../storage/synced.ts"
 import { runAtOnce } from "../timing/time-slicer.ts"
+import { createPrivateFolder } from "../storage/private-files.ts"
 
 /** A replica that is about to start in a group. */
 export interface StartingReplica {
@@ -154,7 +155,7 @@ export class ClassShapeHistory {
     const text = `${JSON.stringify({ format: FORMAT, logId: group.logIds[0], ...history })}\n`
     const file = fileOf(this.#replica)
     if (file !== undefined && !(existsSync(file) && readFileSync(file, "utf8") === text)) {
-      mkdirSync(dirname(file), { recursive: true })
+      createPrivateFolder(dirname(file))
       replaceFileAtomically(file, text)
     }
     if (!trustsPeers(this.#replica)) return

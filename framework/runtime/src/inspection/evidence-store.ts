@@ -4,6 +4,7 @@ import { encode } from "@lockstep/core"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { decodeObject, type Evidence } from "../reports/inspection.ts"
 import { fileStemOf } from "../storage/file-names.ts"
+import { PRIVATE_FILE_MODE } from "../storage/private-files.ts"
 
 export const EVIDENCE_RECORDS_MAX = 16
 const FORMAT = 1
@@ -53,7 +54,7 @@ export class EvidenceStore {
       if (dataDir === undefined || !this.#records.has(name)) return
       const file = join(dataDir, name)
       try {
-        await writeFile(`${file}.new`, encodeEvidence(this.#logId, evidence), { mode: 0o600 })
+        await writeFile(`${file}.new`, encodeEvidence(this.#logId, evidence), { mode: PRIVATE_FILE_MODE })
         await rename(`${file}.new`, file)
       } finally {
         await rm(`${file}.new`, { force: true })

@@ -1,6 +1,7 @@
 import { existsSync, renameSync, rmSync, statSync } from "node:fs"
 import type { DatabaseSync } from "node:sqlite"
 import { openSqlite } from "./sqlite.ts"
+import { createPrivateFile } from "./private-files.ts"
 
 /**
  * The typical size of the rows in a checkpoint database, which determines the SQLite page size. A database of
@@ -31,6 +32,7 @@ function createDatabase(file: string, rows: RowSizeCategory): void {
   // Remove leftover WAL files, which SQLite would apply to the new database.
   for (const name of [unfinished, file])
     for (const ending of ["-wal", "-shm"]) rmSync(`${name}${ending}`, { force: true })
+  createPrivateFile(unfinished)
   const database = openSqlite(unfinished)
   try {
     database.exec(`

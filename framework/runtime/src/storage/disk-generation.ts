@@ -1,9 +1,10 @@
-import { existsSync, mkdirSync, readFileSync } from "node:fs"
+import { existsSync, readFileSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { type Connection, type LogRef, LogUnavailable, recordReplicaStart } from "@lockstep/nats"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
 import { replaceFileAtomically } from "./synced.ts"
+import { createPrivateFolder } from "./private-files.ts"
 
 const PENDING = " pending"
 
@@ -70,7 +71,7 @@ export class DiskGeneration {
   set(number: number, { isPending }: { readonly isPending: boolean }): void {
     this.#isCompared = true
     if (this.#file === undefined || (number === this.#number && isPending === this.#isPending)) return
-    mkdirSync(dirname(this.#file), { recursive: true })
+    createPrivateFolder(dirname(this.#file))
     replaceFileAtomically(this.#file, `${number}${isPending ? PENDING : ""}\n`)
     this.#number = number
     this.#isPending = isPending

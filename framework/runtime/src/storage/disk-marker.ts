@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, readdirSync, renameSync, writeFileSync } from "node:fs"
+import { existsSync, readdirSync, renameSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { type Connection, recordReplicaStart } from "@lockstep/nats"
@@ -8,6 +8,7 @@ import { hasJournal } from "./journal.ts"
 import { fsyncPath } from "./synced.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
+import { createPrivateFolder } from "./private-files.ts"
 
 /**
  * State of a replica's disk. `empty`: no data is missing, and no journal has been written yet. `intact`: a
@@ -205,7 +206,7 @@ export class DiskLossMarker {
     const { dataDir } = this.#disk
     if (dataDir !== undefined) {
       const path = join(dataDir, this.#prefix)
-      mkdirSync(dataDir, { recursive: true })
+      createPrivateFolder(dataDir)
       if (this.#state === undefined) writeFileSync(path + state, "")
       else renameSync(path + this.#state, path + state)
       fsyncPath(dataDir)

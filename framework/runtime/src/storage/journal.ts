@@ -3,7 +3,6 @@ import {
   constants,
   copyFileSync,
   existsSync,
-  mkdirSync,
   openSync,
   readdirSync,
   readFileSync,
@@ -20,6 +19,7 @@ import { copySegmentTail, isCutFrom } from "./segment-cut.ts"
 import { openForDurableWrites, fsyncDirectory, fsyncPath, writeDurably } from "./synced.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
+import { createPrivateFolder } from "./private-files.ts"
 
 /** A write that replaces everything in the journal from position `from` onwards with `records`. */
 export interface JournalWrite {
@@ -117,7 +117,7 @@ export class Journal {
     },
     listener: JournalListener,
   ) {
-    mkdirSync(directory, { recursive: true })
+    createPrivateFolder(directory)
     this.#directory = directory
     this.#name = fileStemOf(of)
     this.#logId = of.logId

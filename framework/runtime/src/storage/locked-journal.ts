@@ -1,4 +1,3 @@
-import { mkdirSync } from "node:fs"
 import { join } from "node:path"
 import type { DatabaseSync } from "node:sqlite"
 import { Journal, type ReplicaJournal, type JournalListener } from "./journal.ts"
@@ -6,6 +5,7 @@ import { openSqlite } from "./sqlite.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { VolatileJournal } from "./volatile-journal.ts"
 import { fileStemOf } from "./file-names.ts"
+import { createPrivateFolder } from "./private-files.ts"
 
 /**
  * Opens a replica's journal. If `dataDir` is set, the journal is stored on disk and locked against other
@@ -50,7 +50,7 @@ const SQLITE_BUSY = 5
  * timeout, which would let a second process write the journal of a replica that is only paused.
  */
 function acquireLock(dataDir: string, name: string): DatabaseSync {
-  mkdirSync(dataDir, { recursive: true })
+  createPrivateFolder(dataDir)
   const lock = openSqlite(join(dataDir, name))
   try {
     lock.exec("BEGIN EXCLUSIVE")

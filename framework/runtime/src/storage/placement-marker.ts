@@ -1,10 +1,11 @@
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs"
+import { existsSync, readFileSync, renameSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { REPLACING_LOG_PREFIX } from "@lockstep/nats"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { LogExecutionHistory } from "./executed-logs.ts"
 import { fileStemOf, isPutAside, partitionFilesIn } from "./file-names.ts"
 import { fsyncPath, replaceFileAtomically } from "./synced.ts"
+import { createPrivateFolder } from "./private-files.ts"
 
 /** A file that holds the epoch of the latest roster that has listed the replica, for one partition of a placed group. */
 export class PlacementMarker {
@@ -30,7 +31,7 @@ export class PlacementMarker {
   record(epoch: number): void {
     if (epoch <= this.#epoch) return
     if (this.#directory !== undefined) {
-      mkdirSync(this.#directory, { recursive: true })
+      createPrivateFolder(this.#directory)
       replaceFileAtomically(join(this.#directory, this.#name), `${epoch}\n`)
     }
     this.#epoch = epoch

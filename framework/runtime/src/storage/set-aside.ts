@@ -1,6 +1,7 @@
 import { existsSync, readdirSync, renameSync, rmSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { fsyncPath } from "./synced.ts"
+import { createPrivateFile } from "./private-files.ts"
 
 /**
  * A file and the id of the log that the file belongs to. `logId` is undefined if the id cannot be read from
@@ -45,6 +46,7 @@ export function createCopy(copy: string, write: (unfinished: string) => void): s
   const unfinished = `${copy}.new`
   rmSync(unfinished, { force: true })
   try {
+    createPrivateFile(unfinished)
     write(unfinished)
     fsyncPath(unfinished)
     renameSync(unfinished, copy)

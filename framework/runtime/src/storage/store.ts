@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, renameSync, rmSync, statSync } from "node:fs"
+import { existsSync, renameSync, rmSync, statSync } from "node:fs"
 import { dirname, join } from "node:path"
 import type { DatabaseSync } from "node:sqlite"
 import type { Digest } from "@lockstep/core"
@@ -28,6 +28,7 @@ import { FULL_FSYNC_SQL } from "./sqlite.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
 import { WalFlush } from "./wal-flush.ts"
+import { createPrivateFile, createPrivateFolder } from "./private-files.ts"
 
 /**
  * Stores a replica's recent checkpoints of one partition in SQLite, as versioned rows.
@@ -64,7 +65,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     of: ReplicaLocation & { readonly logId: string },
     rows: RowSizeCategory = "small",
   ) {
-    mkdirSync(directory, { recursive: true })
+    createPrivateFolder(directory)
     this.#file = join(directory, `${fileStemOf(of)}.sqlite`)
     this.#logId = of.logId
     this.#rows = rows
@@ -534,6 +535,7 @@ try { target.exec("${FULL_FSYNC_SQL}; PRAGMA journal_mode = WAL") } finally { ta
  * rows. Runs in a worker thread, because copying a large database would stall the replica for seconds.
  */
 async function copyWithoutFreePages(file: string, copy: string): Promise<void> {
+  createPrivateFile(copy)
   const options = { eval: true, workerData: { file, copy }, execArgv: ["--no-warnings"], env: {} }
   await once(new Worker(VACUUM_SCRIPT, options), "exit") // rejects if the worker throws
 }

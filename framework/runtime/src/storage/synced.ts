@@ -1,6 +1,7 @@
 import { closeSync, constants, fsyncSync, openSync, renameSync, statSync, writeFileSync } from "node:fs"
 import { type FileHandle, open } from "node:fs/promises"
 import { dirname } from "node:path"
+import { PRIVATE_FILE_MODE } from "./private-files.ts"
 
 /**
  * Whether files are opened with `O_DSYNC`, which makes each write durable on Linux. Using the flag avoids a
@@ -10,7 +11,7 @@ const USES_DSYNC = process.platform === "linux"
 
 /** Opens a file for use with {@link writeDurably}. */
 export function openForDurableWrites(file: string, flags = 0): Promise<FileHandle> {
-  return open(file, constants.O_RDWR | flags | (USES_DSYNC ? constants.O_DSYNC : 0))
+  return open(file, constants.O_RDWR | flags | (USES_DSYNC ? constants.O_DSYNC : 0), PRIVATE_FILE_MODE)
 }
 
 /**
@@ -57,7 +58,7 @@ export async function fsyncDirectory(directory: string): Promise<void> {
  */
 export function replaceFileAtomically(file: string, text: string): void {
   const unfinished = `${file}.new`
-  writeFileSync(unfinished, text, { flush: true })
+  writeFileSync(unfinished, text, { flush: true, mode: PRIVATE_FILE_MODE })
   renameSync(unfinished, file)
   fsyncPath(dirname(file))
 }

@@ -3,6 +3,7 @@ import { join } from "node:path"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
 import { isStoredRecord, type StoredRecord } from "./stuck-file.ts"
+import { PRIVATE_FILE_MODE } from "./private-files.ts"
 
 /** The log entry that a process is executing, and the execution within it if that is known. */
 export interface Trail {
@@ -51,7 +52,7 @@ export class TrailFile {
   #overwrite(line: string): void {
     const bytes = Buffer.from(`${line}\n`)
     try {
-      this.#descriptor ??= openSync(this.#file, "w")
+      this.#descriptor ??= openSync(this.#file, "w", PRIVATE_FILE_MODE)
       this.#isEmpty = line === ""
       if (writeSync(this.#descriptor, bytes, 0, bytes.length, 0) === bytes.length) return
     } catch {
