@@ -30,6 +30,7 @@ describe("the replica program on a three-server cluster", () => {
       password: "secret",
       replicas: ["r0", "r1"],
       log: { copies: 3, maxBytes: 1024 ** 2, maxEntryBytes: 1024 ** 2 },
+      environment: "development",
     })
     // As if r1's settings had been copied without changing the user.
     await using replica = run({

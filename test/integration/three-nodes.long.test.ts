@@ -22,7 +22,7 @@ describe("the production configuration on three nodes", () => {
       ...ledgers(),
       servers: cluster.urls,
       create: () => createGroup({ ...as("controller", cluster), replicas: NAMES, log }),
-      env: { NODE_ENV: "production" },
+      disks: true,
       each: (replica) => ({ settings: credentialsOf(replica) }),
     })
     await using client = await group.connect(credentialsOf("client"))

@@ -141,7 +141,7 @@ const voted = lockstep.stateMachine(voting)
 const coded = lockstep.stateMachine({ ...voting, checkpoints: lockstep.erasureCoded({ data: 2, parity: 1 }) })
 const primary = lockstep.primaryBackup({ replication: "synchronous" })
 
-/** The classes of each group in the archive "modes". The replicas of `logged` have no data directories. */
+/** The classes of each group in the archive "modes". Until 0.3.0, the replicas of `logged` had no data directories. */
 export const modes = {
   voted: ledgers("Voted", voted),
   logged: ledgers("Logged", voted),

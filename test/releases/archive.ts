@@ -89,7 +89,7 @@ export function hostingsOf(kind: Kind, group: string): ReadonlyArray<Hosting> {
     wait: {},
     // A busy server may take longer to report its settings than the second that a replica waits for them.
     accept: kind === "modes" ? ["unverified-sync-interval", "single-copy-log"] : ["unverified-sync-interval"],
-    ...(group !== "logged" && { dataDir: `data/${group}-${replica}` }),
+    dataDir: `data/${group}-${replica}`,
     ...(kind === "modes"
       ? { group, actors: ["modes", group] }
       : { group: "shop", groups: [group], actors: ["actors"], keyFile: `keys/replica-${replica}.key` }),

@@ -1,3 +1,6 @@
+import { mkdtempDisposableSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
 import {
   Command,
   Replicated,
@@ -38,10 +41,18 @@ export async function hostCounter(manifest: Manifest) {
   const forbidden: Array<string> = []
   const onEvent = (event: HostEvent): void =>
     void (event.event === "forbidden" && forbidden.push(event.detail))
+  const folder = mkdtempDisposableSync(join(tmpdir(), "lockstep-counter-"))
   const hosts = await Promise.all(
     replicas.map((replica) => {
       const login = connectionOptionsOf(manifest, `replica-${replica}`)
-      return host({ ...login, ...shared, replica, actors: [Counter], onEvent })
+      return host({
+        ...login,
+        ...shared,
+        replica,
+        actors: [Counter],
+        dataDir: join(folder.path, replica),
+        onEvent,
+      })
     }),
   )
   const caller = connectionOptionsOf(manifest, "caller-shop")
@@ -54,6 +65,7 @@ export async function hostCounter(manifest: Manifest) {
     },
     async [Symbol.asyncDispose](): Promise<void> {
       await Promise.all(hosts.map((one) => one.drain()))
+      folder.remove()
     },
   }
 }

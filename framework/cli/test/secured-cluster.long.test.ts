@@ -28,7 +28,7 @@ describe("three servers with keys and TLS", () => {
             ...closed.as(`replica-${replica}`),
             replica,
             actors: [Counter],
-            environment: "production",
+            dataDir: closed.project.path(replica),
             onEvent: ({ event }) => void events.push(event),
           }),
         )

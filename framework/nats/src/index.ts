@@ -20,6 +20,7 @@ export {
   isUsableServerVersion,
   SERVER_VERSION_MIN,
 } from "./connection/supported-version.mjs"
+export { DEVELOPMENT_SERVER_NAME } from "./dev-server/development.ts"
 export { findFreePorts } from "./dev-server/free-ports.ts"
 export { killOnParentExit } from "./dev-server/kill-on-parent-exit.ts"
 export {
@@ -48,6 +49,7 @@ export {
   GroupMismatch,
   type GroupPurpose,
   IncompleteGroup,
+  isDevelopmentGroup,
   listGroups,
   purposeFromMetadata,
   recordsReplicaStarts,

@@ -57,8 +57,8 @@ export interface CreateGroupOptions extends Omit<ConnectionOptions, "name"> {
    */
   readonly signed?: boolean
   /**
-   * Selects the safety checks: `"production"` rejects unsafe settings, and `"development"` allows them.
-   * Default: `"production"`.
+   * Selects the safety checks: `"production"` rejects unsafe settings, and `"development"` allows them. A new
+   * group records `"development"`, which becomes the default of its replicas. Default: `"production"`.
    */
   readonly environment?: Environment
   /** Unsafe settings to allow despite the safety checks. */
@@ -116,6 +116,7 @@ export async function createGroup(options: CreateGroupOptions): Promise<CreatedG
       checkpointEveryBatches,
       log,
       environment,
+      isDevelopment: environment === "development",
       accept,
       authority,
       createdFor: purposeOf(actors),

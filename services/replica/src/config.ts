@@ -41,6 +41,7 @@ export const readConfig = Effect.fnUntraced(function* (env: Environment) {
     ),
     createCopies: optional("CREATE_COPIES", Config.schema(Copies, "CREATE_COPIES")),
     createPartitions: optional("CREATE_PARTITIONS", Config.Int("CREATE_PARTITIONS")),
+    environment: optional("ENVIRONMENT", Config.Literals(["development", "production"], "ENVIRONMENT")),
     accept: read("ACCEPT", Config.Array(Acceptance, "ACCEPT").pipe(Config.withDefault([]))),
     forgetLogs: optional("FORGET_LOGS", commaSeparated("FORGET_LOGS")),
     acceptDataLoss: optional("ACCEPT_DATA_LOSS", commaSeparated("ACCEPT_DATA_LOSS")),
@@ -108,6 +109,8 @@ const SETTINGS = {
     "an integer: the number of batches of calls to execute between two checkpoints (state snapshots). Used only when creating the group",
   CREATE_COPIES: "1, 3 or 5: the number of servers that store each log entry, used when creating the group",
   CREATE_PARTITIONS: "an integer: the number of partitions, used when creating the group",
+  ENVIRONMENT:
+    '"production", which rejects unsafe settings, or "development" (default: production, unless the server or the group is for development)',
   ACCEPT: `a comma-separated list of risks that you accept, so that the replica starts despite them. Valid values: ${Object.keys(RISKS).join(", ")}`,
   FORGET_LOGS:
     "a comma-separated list of ids of replication logs that are permanently lost. Copy the ids from the `waits` event in this replica's output. The replica then stops using the local state that came from those logs",

@@ -130,6 +130,7 @@ function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): 
       ...(config.watchdogCpuMsMax === undefined ? {} : { cpuMsMax: config.watchdogCpuMsMax }),
     },
     ...(config.groups === undefined ? {} : { groups: config.groups }),
+    ...(config.environment === undefined ? {} : { environment: config.environment }),
     ...(dataDir === undefined ? {} : { dataDir }),
     ...(config.forgetLogs === undefined ? {} : { forgetLogs: config.forgetLogs }),
     ...(config.acceptDataLoss === undefined ? {} : { acceptDataLoss: config.acceptDataLoss }),

@@ -1,3 +1,6 @@
+/** The name of a server or a cluster on which replicas default to development. */
+export const DEVELOPMENT_SERVER_NAME = "lockstep-development"
+
 /**
  * The nats-server configuration for development. A copy of infra/nats/development.conf, so that it also works
  * in a bundle; a test checks that the two match.
@@ -7,6 +10,9 @@ export const DEVELOPMENT_CONFIG = `# A single nats-server for development and te
 #   nats-server -c infra/nats/development.conf -p 4222 -sd ./store
 # \`startServer\` from "lockstep/develop" does the same, with a free port and a temporary folder.
 host: "127.0.0.1"
+
+# Replicas that connect to a server of this name skip the safety checks of production.
+server_name: lockstep-development
 
 jetstream {
   # With the default of two minutes, a power failure loses acknowledged entries.

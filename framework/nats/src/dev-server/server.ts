@@ -5,7 +5,7 @@ import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import which from "which"
-import { DEVELOPMENT_CONFIG } from "./development.ts"
+import { DEVELOPMENT_CONFIG, DEVELOPMENT_SERVER_NAME } from "./development.ts"
 import { killOnParentExit } from "./kill-on-parent-exit.ts"
 import { findFreePorts } from "./free-ports.ts"
 import { obtainServerBinary, userCacheDir } from "./server-binary.mjs"
@@ -41,7 +41,8 @@ export interface ServerOptions {
   readonly port?: number
   /**
    * A nats-server configuration file that replaces the development configuration. It should read its store
-   * directory from `NATS_STORE`. Its address and port are overridden.
+   * directory from `NATS_STORE`. Its address and port are overridden. If it sets `server_name`, replicas treat the
+   * server as production.
    */
   readonly configFile?: string
   /** Environment variables that the configuration refers to. */
@@ -125,7 +126,7 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
           "sync_interval: always",
           `sync_interval: ${options.syncInterval ?? "always"}`,
         )
-      : await readFile(options.configFile, "utf8")
+      : `server_name: ${DEVELOPMENT_SERVER_NAME}\n${await readFile(options.configFile, "utf8")}`
   const config = `${base}\n${options.config ?? ""}\n`
   // nats-server rejects a store directory that is set both by flag and in the configuration file.
   const flags = options.configFile === undefined ? ["-sd", storeDir] : []
@@ -162,7 +163,7 @@ export async function startCluster(
       startServer({
         ...options,
         ...(options.configFile === undefined && {
-          config: `server_name: n${node}\ncluster { name: lockstep, host: "127.0.0.1", port: ${port}, routes: [${list}] }\n${options.config ?? ""}`,
+          config: `server_name: n${node}\ncluster { name: ${DEVELOPMENT_SERVER_NAME}, host: "127.0.0.1", port: ${port}, routes: [${list}] }\n${options.config ?? ""}`,
         }),
         env: {
           NATS_NAME: `n${node}`,

@@ -3,6 +3,7 @@ import { findFreePorts } from "./free-ports.ts"
 import { type Cluster, type ServerOptions, startServer } from "./server.ts"
 import { TcpRelay } from "./tcp-relay.ts"
 import { readStreamInfo } from "../log/stream.ts"
+import { DEVELOPMENT_SERVER_NAME } from "./development.ts"
 
 /**
  * A local NATS cluster with one server per simulated site. The network between the sites can be partitioned.
@@ -31,7 +32,7 @@ export async function startSiteCluster(
       const routes = relays.filter((relay) => relay !== own).map(({ url }) => `"${url}"`)
       // Advertise the relay's address, so that routes discovered by gossip also go through the relays.
       const listening = `host: "127.0.0.1", port: ${ports[site]}, cluster_advertise: "${new URL(own.url).host}"`
-      const config = `server_name: site${site}\ncluster { name: lockstep, ${listening}, routes: [${routes.join(", ")}] }`
+      const config = `server_name: site${site}\ncluster { name: ${DEVELOPMENT_SERVER_NAME}, ${listening}, routes: [${routes.join(", ")}] }`
       return startServer({ ...options, config: `${config}\n${options.config ?? ""}` })
     })
     const servers = await Promise.all(starting)

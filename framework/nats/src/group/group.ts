@@ -52,6 +52,8 @@ export interface GroupDescriptor {
   readonly splits?: GroupSplits
   /** Present if keys that start with the same `{tag}` share a partition. */
   readonly tags?: true
+  /** Present if `createGroup()` has created the group with `environment: "development"`. */
+  readonly isDevelopment?: true
   /** The unique id of each partition's log. */
   readonly logIds: ReadonlyArray<string>
   /**
@@ -235,6 +237,8 @@ interface RequestedGroup {
   readonly createdFor?: GroupPurpose | undefined
   /** Recorded in a new group. An existing group keeps its placement. */
   readonly placement?: GroupPlacement | undefined
+  /** Recorded in a new group, whose replicas then default to development. */
+  readonly isDevelopment?: boolean
   /** For each partition, how its new log replaces a lost one. */
   readonly origins?: ReadonlyArray<LogOrigin> | undefined
 }
@@ -319,6 +323,7 @@ function settingsMetadataOf(options: RequestedGroup, index: number): Readonly<Re
     [META.versionMin]: LOCKSTEP_VERSION_MIN,
     [META.partitions]: String(partitions),
     ...(options.tags === true && { [META.tags]: "1" }),
+    ...(options.isDevelopment === true && { [META.environment]: "development" }),
     [META.checkpoints]: String(options.checkpointEveryBatches),
     [META.checkpointBytes]: String(checkpointEveryBytes(log)),
     ...purposeMetadataOf(options.createdFor),
@@ -445,6 +450,7 @@ export async function describeGroup(
     rosters,
     partitions,
     ...(META.tags in metadata && { tags: true }),
+    ...(isDevelopmentGroup(metadata) && { isDevelopment: true }),
     logIds,
     ...signed,
     ...(META.semantics in metadata && { semantics: Number(metadata[META.semantics]) }),
@@ -537,6 +543,11 @@ export function purposeFromMetadata(
   return { mode, settings, classes: classes.split(",").filter(Boolean), ...(namedUnder && { namedUnder }) }
 }
 
+/** Whether the metadata of a group's first stream declares the group as development. */
+export function isDevelopmentGroup(metadata: Readonly<Record<string, string>> = {}): boolean {
+  return metadata[META.environment] === "development"
+}
+
 /** Whether replicas have marked their first start in this stream since it was created. */
 export function recordsReplicaStarts(metadata: Readonly<Record<string, string>> = {}): boolean {
   return START_MARKERS_ENABLED_METADATA_KEY in metadata
@@ -571,6 +582,7 @@ export const META = {
   checkpointBytes: "lockstep.checkpoint_every_bytes",
   voters: "lockstep.voters",
   tags: "lockstep.tags",
+  environment: "lockstep.environment",
   pool: "lockstep.pool",
   mode: "lockstep.mode",
   settings: "lockstep.mode_settings",

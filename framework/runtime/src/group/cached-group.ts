@@ -56,6 +56,7 @@ export function decodeGroupDescriptor(bytes: Uint8Array): GroupDescriptor {
       rosters,
       partitions,
       ...(given.tags === true && { tags: true }),
+      ...(given.isDevelopment === true && { isDevelopment: true }),
       logIds,
       ...(typeof given.authority === "string" && { authority: given.authority }),
       ...(given.semantics !== undefined && { semantics: positiveCount(given.semantics) }),

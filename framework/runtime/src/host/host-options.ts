@@ -42,14 +42,15 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
     readonly log?: Partial<LogSettings>
   }
   /**
-   * Selects the safety checks: `"production"` rejects unsafe settings. Default: `"production"` if NODE_ENV is
-   * `production`, otherwise `"development"`.
+   * Selects the safety checks: `"production"` rejects unsafe settings, and requires `dataDir`. Default: `"development"`
+   * on a server of `lockstep dev` or `startServer()`, and in a group that `createGroup()` has created as development,
+   * unless NODE_ENV is `production`. Otherwise `"production"`.
    */
   readonly environment?: Environment
   /**
    * Directory for this replica's checkpoints and, if its mode has one, its journal. Give each replica its
-   * own. A restarted replica resumes from its last checkpoint there. Without `dataDir`, it replays the log
-   * from the start or copies its peers' state. Groups other than the default group use `groups/<name>` in it.
+   * own. A restarted replica resumes from its last checkpoint there. Required in production. In development, a replica
+   * without it replays the log or copies its peers' state. Groups other than the default group use `groups/<name>` in it.
    */
   readonly dataDir?: string
   /**

@@ -209,7 +209,7 @@ describe("a replica", () => {
     await shop.stopAll()
     // JetStream is enabled in this cluster, but its only server waits for a majority.
     const [port, other] = await findFreePorts(2)
-    const config = `server_name: alone\ncluster { name: c, listen: "127.0.0.1:${port}", routes: ["nats://127.0.0.1:${other}"] }`
+    const config = `server_name: alone\ncluster { name: lockstep-development, listen: "127.0.0.1:${port}", routes: ["nats://127.0.0.1:${other}"] }`
     await using alone = await startServer({ config })
     const options = { servers: alone.url, group: "outage" }
     await using stack = new AsyncDisposableStack()

@@ -1,3 +1,5 @@
+import { mkdtempDisposableSync } from "node:fs"
+import { tmpdir } from "node:os"
 import {
   connect,
   DefinitionError,
@@ -175,12 +177,14 @@ describe("a host is rejected", () => {
   })
 
   it("in production with a single log copy, unless the risk is accepted by name", async () => {
-    const error = await rejection(start("r0", { environment: "production" }))
+    using folder = mkdtempDisposableSync(`${tmpdir()}/lockstep-host-`)
+    const production = { environment: "production", dataDir: folder.path } as const
+    const error = await rejection(start("r0", production))
     expect(error).toBeInstanceOf(UnsafeSetting)
     expect(error.message).toMatch(
       /num_replicas is 1 but must be 3 or 5.*add "single-copy-log" to the `accept` option/,
     )
-    await using r0 = await start("r0", { environment: "production", accept: ["single-copy-log"] })
+    await using r0 = await start("r0", { ...production, accept: ["single-copy-log"] })
     expect(r0.live).toBe(true)
   })
 })
