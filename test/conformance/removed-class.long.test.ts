@@ -116,21 +116,23 @@ describe.each(FOUR_MODES)("a class of the mode %s", (_, mode) => {
 describe.each([FOUR_MODES.at(0), FOUR_MODES.at(-1)].filter((one) => one !== undefined))(
   "a moved class of the mode %s",
   (_, mode) => {
-    it("starts empty in another group, and finds its actors again when it moves back unchanged", async () => {
+    it("starts empty in another group once that is accepted, and finds its actors again when it moves back unchanged", async () => {
       const { Account, Coupon } = classesIn(mode)
       const { Coupon: Moved } = classesIn(mode, { group: "shop" })
       await using group = await HostGroup.start([Account, Coupon], TWO_PARTITIONS)
       await using client = await group.connect()
       await client.actor(Coupon, "a").use()
       await client.actor(Coupon, "a").use()
-      await deploy(group, [Account, Moved])
+      await deploy(group, [Account, Moved], ACCEPTING)
       await using moved = await group.connect()
       expect(await moved.actor(Moved, "a").use()).toBe(1)
       await deploy(group, [Account])
       expect(await censusOf(group)).toMatchObject([{ type: "Coupon", actors: 1 }])
 
-      expect(await refusalOf(group, [Account, otherCouponIn(mode)], [Account])).toContain("`uses`")
-      await deploy(group, [Account, Coupon])
+      await expect(deploy(group, [Account, otherCouponIn(mode)], ACCEPTING)).rejects.toThrow("`uses`")
+      await group.start("r0", { actors: [Account] })
+      await caughtUp(group.hosts)
+      await deploy(group, [Account, Coupon], ACCEPTING)
       await using back = await group.connect()
       expect(await back.actor(Coupon, "a").use()).toBe(3)
     })
@@ -150,7 +152,7 @@ describe.each(FOUR_MODES.slice(0, 2))("the only class with messaging, in the mod
     expect(await refusalOf(group, [Account], [Account, Coupon])).toContain("has 1 actor and 1 timer of it")
     const { Coupon: Moved } = classesIn(mode, { messaging: true, group: "shop" })
     expect(await refusalOf(group, [Account, Moved], [Account, Coupon])).toContain(
-      "moves the class Coupon to group shop, but group main still has 1 timer of it",
+      "moves the class Coupon to group shop, but its data is in group main",
     )
 
     await client.actor(Coupon, "a").close()

@@ -130,20 +130,26 @@ it("the gate's advice suits a removed workflow and an older one", async () => {
   })
 })
 
-it("a move warns of the actors that stay behind, also if it leaves the group without classes", async () => {
+it("a move is refused, also if it leaves the group without classes, unless it is accepted", async () => {
   const [kept, moved] = [await upgradeTo(Order), await upgradeTo(Till)]
   const bank = { ...(moved.deployment as object), manifest: { group: "bank" } } as Deployment // a plain object
-  const warning =
-    /^Warning: .* class Till to group bank, and leaves 2 actors behind in group main.*empty actors/m
+  const refusal = /moves the class Till to group bank, but its data is in group main.*empty actors/
   const manifest = { group: "main", groups: {}, replicas: kept.deployment.names.map((name) => ({ name })) }
   const project = { manifest, actors: [Till] } as never // has the fields that the check reads
   const check = (running: ReadonlyArray<typeof kept>, ...groups: ReadonlyArray<Deployment>) =>
     warningsOf(() => checkLeavingClasses(running, { groups, project }))
   expect(await check([kept], kept.deployment)).toBe("")
-  expect(await check([kept], kept.deployment, bank)).toMatch(warning)
-  await expect(check([], bank)).rejects.toThrow(/removes the class Order, but group main still has .*run/)
+  await expect(check([kept], kept.deployment, bank)).rejects.toThrow(refusal)
+  await expect(check([], bank)).rejects.toThrow(refusal)
+  const empty = { ...(bank as object), classes: { actors: [] } } as unknown as Deployment // a plain object
+  await expect(check([], empty)).rejects.toThrow(/removes the class Order, but group main still has .*run/)
+  await expect(checkClassChanges(kept, [Order, Till])).rejects.toThrow(
+    "moves the class Till to another group, but group main still has 2 actors",
+  )
   vi.stubEnv("LOCKSTEP_ACCEPT", "removed-class-data")
-  expect(await check([], bank).finally(() => vi.unstubAllEnvs())).toMatch(warning)
+  expect(await check([], bank).finally(() => vi.unstubAllEnvs())).toMatch(
+    /^Warning: .* no class in group main/,
+  )
 })
 
 it("a transaction is refused if its scope does not fit the running group, whatever the manifest says", async () => {

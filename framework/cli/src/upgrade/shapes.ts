@@ -11,6 +11,7 @@ import { checkClassShapes, checkReturningClass, removalRefusalOf, takeClassCensu
 import { activeBuildIdsOf } from "../deployment/readiness.ts"
 import { hasMessaging } from "../manifest/links.ts"
 import { type GroupUpgrade, leavingClassesOf, refusal } from "./plan.ts"
+import { acceptsRemoval } from "./moved-classes.ts"
 
 /**
  * Throws a `Failure` if the new actor classes would misread or strand existing data. Compares them with the fields that
@@ -82,7 +83,7 @@ async function checkClassSet(group: GroupUpgrade, project: ReadonlyArray<ActorCl
   for (const definition of added)
     if (census.classes.some(({ type, actors }) => type === definition.type && actors > 0))
       checkReturningClass(definition, { history: census.shapes, stored: census.stored })
-  if (leaving.length === 0 || process.env["LOCKSTEP_ACCEPT"]?.includes("removed-class-data") === true) return
+  if (leaving.length === 0 || acceptsRemoval()) return
   // No replica can count if an interrupted upgrade has switched only some partitions. Their calls may wait for this run.
   if (census.replicas.length === 0 && !activeBuildIdsOf(before).has(group.build))
     throw refusal(

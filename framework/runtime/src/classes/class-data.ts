@@ -102,15 +102,12 @@ export function* readKeys(
 }
 
 /** Returns a text such as "3 actors and 1 open run", which is empty if the class has no data. */
-export function describeClassData(
-  data: ClassData,
-  { isPartial = false }: { readonly isPartial?: boolean } = {},
-): string {
+export function describeClassData(data: ClassData): string {
   const counts = CLASS_DATA_KINDS.filter((kind) => data[kind] > 0).map(
     (kind) => `${data[kind]} ${NOUNS[kind]}${data[kind] === 1 ? "" : "s"}`,
   )
   const text = [counts.slice(0, -1).join(", "), ...counts.slice(-1)].filter(Boolean).join(" and ")
-  return text !== "" && (isPartial || data.actors >= COUNTED_ACTORS_MAX) ? `at least ${text}` : text
+  return text !== "" && data.actors >= COUNTED_ACTORS_MAX ? `at least ${text}` : text
 }
 
 /** Why a class may not leave a group, and what to do about it. */
@@ -122,16 +119,15 @@ export interface RemovalRefusal {
 
 /**
  * Returns the reason why these classes may not leave a group, if there is one. `project` holds the classes of all
- * groups in the new build. A class that moves to another group leaves its actors behind, but no open work.
+ * groups in the new build.
  */
 export function removalRefusalOf(
   leaving: ReadonlyArray<ClassData>,
   { group, project }: { readonly group: string; readonly project: ReadonlyArray<ActorClass> },
 ): RemovalRefusal | undefined {
   const definitions = project.map(defineActor)
-  const blocked = leaving.flatMap((stored) => {
-    const moved = definitions.find(({ type }) => type === stored.type)
-    const data = moved === undefined ? stored : { ...stored, actors: 0 }
+  const blocked = leaving.flatMap((data) => {
+    const moved = definitions.find(({ type }) => type === data.type)
     const change =
       data.type === OUTBOX_CLASS.type
         ? "removes the last class with `messaging: true`"
@@ -139,7 +135,9 @@ export function removalRefusalOf(
           ? `removes the class ${data.type}`
           : `moves the class ${data.type} to ${moved.group === undefined ? "another group" : `group ${moved.group}`}`
     const counts = describeClassData(data)
-    return counts === "" ? [] : { data, clause: `${change}, but group ${group} still has ${counts}` }
+    return counts === ""
+      ? []
+      : { data, isMoved: moved !== undefined, clause: `${change}, but group ${group} still has ${counts}` }
   })
   // The outbox's counts repeat those of the classes.
   const classes = blocked.filter(({ data }) => data.type !== OUTBOX_CLASS.type)
@@ -151,8 +149,27 @@ export function removalRefusalOf(
   return {
     type: first.data.type,
     sentence: named.map(({ clause }) => `this build ${clause}${owner}`).join("; "),
-    remedy: `while the previous build runs, ${steps.join(", and ")}. To leave the data stored and unused instead, accept \`removed-class-data\``,
+    remedy: first.isMoved
+      ? moveRemedyOf(group)
+      : `while the previous build runs, ${steps.join(", and ")}. To leave the data stored and unused instead, accept \`removed-class-data\``,
   }
+}
+
+/** Returns the reason why a class that has run in one group may not start in another, whatever data it has. */
+export function moveRefusalOf({
+  type,
+  from,
+  to,
+}: Readonly<Record<"type" | "from" | "to", string>>): RemovalRefusal {
+  return {
+    type,
+    sentence: `this build moves the class ${type} to group ${to}, but its data is in group ${from} and does not move, so callers would reach new, empty actors`,
+    remedy: moveRemedyOf(from),
+  }
+}
+
+function moveRemedyOf(from: string): string {
+  return `leave the class in group ${from}, and see docs/operating/data.md#move-a-class to move its actors. To start it without its actors, timers and runs instead, accept \`removed-class-data\``
 }
 
 /** The error of a replica, whose own data may be older than the group's. */

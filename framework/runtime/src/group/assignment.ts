@@ -111,7 +111,7 @@ export function groupFolderOf(
   return files.some((file) => file.startsWith(`${group}-0-`)) ? dataDir : own
 }
 
-const GROUPS_FOLDER = "groups"
+export const GROUPS_FOLDER = "groups"
 
 /**
  * Returns what a new group records about its classes, or undefined if there are none. Throws DefinitionError

@@ -113,7 +113,7 @@ export function changedModeError(
     actorClass: actorClass.name,
     problem: `this class uses the replication mode ${defineActor(actorClass).mode.kind}, but its group ${group} runs ${kind}, and a group keeps its mode. Nothing was changed`,
     remedy:
-      "Restore the class's mode. To start the class without its stored actors instead, name a new group in @Replicated({ group })",
+      "Restore the class's mode. To start the class without its stored actors instead, name a new group in @Replicated({ group }), and accept `removed-class-data`",
   })
 }
 

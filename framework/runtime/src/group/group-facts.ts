@@ -62,7 +62,8 @@ export function readStoredFacts(
   }
 }
 
-function readJson(file: string): Readonly<Record<string, unknown>> | undefined {
+/** Returns undefined if the file is missing or damaged. */
+export function readJson(file: string): Readonly<Record<string, unknown>> | undefined {
   try {
     return JSON.parse(readFileSync(file, "utf8")) ?? undefined
   } catch {

@@ -263,7 +263,7 @@ function decode(bytes: Uint8Array, { group }: StartingReplica): History | undefi
   }
 }
 
-function namesIn(value: unknown): ReadonlyArray<string> {
+export function namesIn(value: unknown): ReadonlyArray<string> {
   return Array.isArray(value) ? value.map(String) : []
 }
 

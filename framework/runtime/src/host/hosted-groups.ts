@@ -9,6 +9,7 @@ import { type CreateGroup, type GroupHostOptions, planGroups } from "./group-pla
 import type { HostOptions } from "./host-options.ts"
 import type { GroupHost, Host, HostReport, WaitingGroup } from "./running-host.ts"
 import { StoredStateServer } from "./stored-state-server.ts"
+import { checkMovedClasses } from "../group/moved-classes.ts"
 
 /** The operations on a single group. */
 interface GroupOperations {
@@ -109,6 +110,7 @@ export class HostedGroups {
     })
     if (plan.groups.length > 0) this.#order = plan.groups.map(({ group }) => group)
     const missing = plan.groups.filter(({ group }) => !this.#running.has(group))
+    checkMovedClasses(this.#options, plan.groups)
     const results = await Promise.allSettled(missing.map((options) => this.#join(options)))
     for (const [index, options] of missing.entries()) {
       const result = results[index]

@@ -1,0 +1,75 @@
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { listGroups, openConnection } from "@lockstep/nats"
+import { type ActorClass, connect, host, type HostOptions, stateMachine } from "lockstep"
+import { type Server, startServer } from "lockstep/develop"
+import { afterEach, beforeEach, describe, expect, it } from "vitest"
+import { tally } from "./tally.ts"
+
+const ALONE = stateMachine({ faults: 0, faultModel: "crash" })
+const [Cart, Account, Moved] = [
+  tally("Cart", ALONE),
+  tally("Account", ALONE),
+  tally("Account", ALONE, "bank"),
+]
+const ACCEPTING = { accept: ["removed-class-data"] } as const
+
+let server: Server
+let dataDir: string
+beforeEach(async () => {
+  server = await startServer()
+  dataDir = mkdtempSync(join(tmpdir(), "lockstep-moved-"))
+})
+afterEach(async () => {
+  await server.stop()
+  rmSync(dataDir, { recursive: true })
+})
+
+/** Runs a replica of these classes, and adds to an actor of the first. */
+async function addWith(
+  [first, ...others]: readonly [typeof Account, ...Array<ActorClass>],
+  options: Partial<HostOptions> = {},
+): Promise<number> {
+  const [common, actors] = [{ servers: server.url, group: options.group ?? "main" }, [first, ...others]]
+  await using _ = await host({
+    ...common,
+    actors,
+    replica: "r0",
+    dataDir,
+    create: { replicas: ["r0"] },
+    ...options,
+  })
+  await using client = await connect({ ...common, limits: { deadlineMs: 30_000 } })
+  return await client.actor(first, "ada").add()
+}
+
+describe("a class that gets another group", { timeout: 60_000 }, () => {
+  it.each([
+    ["keeps another class", [Cart]],
+    ["has no class left", []],
+  ])("is refused before that group exists, if its old group %s", async (_, others) => {
+    await addWith([Account, ...others])
+    await expect(addWith([Moved, ...others])).rejects.toThrow(
+      /^this build moves the class Account to group bank, but its data is in group main/,
+    )
+    await using connection = await openConnection({ servers: server.url, name: "operator" })
+    expect(await listGroups(connection)).toEqual(["main"])
+    expect(await addWith([Account, ...others])).toBe(2)
+  })
+
+  it("is refused if the replica gets another default group", async () => {
+    await addWith([Account])
+    await expect(addWith([Account], { group: "shop" })).rejects.toThrow(
+      "moves the class Account to group shop",
+    )
+  })
+
+  it("needs the acceptance for one start, and again to return to its old actors", async () => {
+    for (const _ of [1, 2, 3]) await addWith([Account])
+    expect([await addWith([Moved], ACCEPTING), await addWith([Moved])]).toEqual([1, 2])
+    await expect(addWith([Account])).rejects.toThrow("to group main, but its data is in group bank")
+    expect([await addWith([Account], ACCEPTING), await addWith([Account])]).toEqual([4, 5])
+    await expect(addWith([Moved])).rejects.toThrow("to group bank, but its data is in group main")
+  })
+})
