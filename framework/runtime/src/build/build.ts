@@ -30,12 +30,13 @@ export function describeBuild(
   },
 ): Build {
   const all = [...definitions.values()].toSorted((a, b) => (a.type < b.type ? -1 : 1))
-  const { files, packages, imported, warnings } =
-    options.name === undefined
-      ? dependenciesOfClasses(all.map(({ actorClass }) => actorClass))
-      : NO_DEPENDENCIES
-  for (const warning of warnings) options.onWarning?.(warning)
   const { semantics = SEMANTICS_VERSION, determinism, name } = options
+  const dependenciesUnder =
+    name === undefined
+      ? dependenciesOfClasses(all.map(({ actorClass }) => actorClass))
+      : () => NO_DEPENDENCIES
+  const { files, warnings } = dependenciesUnder(semantics)
+  for (const warning of warnings) options.onWarning?.(warning)
   const methods = name === undefined ? all.flatMap(methodDigestsOf) : [["build", name] as const]
   const classes = new Map(
     all.map(({ type, version, actorClass }) => [
@@ -49,12 +50,14 @@ export function describeBuild(
     ["framework", String(version)],
     ["determinism", determinism],
     ...methods,
-    ...packagesUnder(version, { packages, imported }).map(([one, used]) => [`package ${one}`, used] as const),
+    ...packagesUnder(version, dependenciesUnder(version)).map(
+      ([one, used]) => [`package ${one}`, used] as const,
+    ),
   ]
   const codeUnder = (version: number): Digest =>
     digestOf([
       ...[...partsUnder(version), ...classes].map((item) => JSON.stringify(item)),
-      ...files.map((file) => contentsUnder(version, file)),
+      ...dependenciesUnder(version).files.map((file) => contentsUnder(version, file)),
     ])
   const [machine, code] = [describeEngine(), codeUnder(semantics)]
   return {

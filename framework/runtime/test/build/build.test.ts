@@ -63,6 +63,18 @@ describe("a replica's build", () => {
     ])
   })
 
+  it("covers a class file with a sourceURL comment, which the earlier versions' digests still leave out", () => {
+    const [before, after] = ["1", "2"].map((rate) =>
+      built(`renamed-${rate}`, {
+        "actors.mjs": `${FILES["actors.mjs"]}\n//# source${"URL"}=webpack://bank/actors.js`,
+        "rules/fees.json": `{ "rate": ${rate} }`,
+      }),
+    )
+    expect(after?.digest).not.toBe(before?.digest)
+    expect(after?.parts).toHaveProperty(["module actors.mjs"])
+    expect(after?.parts["earlier code"]).toBe(before?.parts["earlier code"])
+  })
+
   it("names the engine and the fields of each class", () => {
     expect(first.parts).toMatchObject({ Node: process.versions.node, determinism: "guarded" })
     expect(first.classes).toEqual({ "bank/Account": { version: 1, fields: ["cents"] } })
@@ -91,7 +103,7 @@ describe("the file of a class", () => {
           post.call(this, method, ...rest)
         }
         ${preparation}
-        console.log(dependenciesOfClasses([(await import("./actors.mjs")).Account]))`
+        console.log(dependenciesOfClasses([(await import("./actors.mjs")).Account])(6))`
       return spawnSync(process.execPath, ["--input-type=module", "-e", program], { cwd }).stdout.toString()
     }
     const found = dependenciesAfter("")

@@ -13,6 +13,17 @@ export function packagesUnder(
   return [...all.packages].filter(([name]) => version > 2 || all.imported.has(name))
 }
 
+/** The file that defines a class, and the name that a debugger shows for it. They differ after a `sourceURL` comment. */
+export interface ClassScript {
+  readonly file: string
+  readonly shownAs: string
+}
+
+/** Returns the path at which a build looks for a class's code. Up to version 5, a `sourceURL` comment replaced it. */
+export function classFileUnder(version: number, { file, shownAs }: ClassScript): string {
+  return version > 5 ? file : shownAs
+}
+
 /** A file with the digest of its contents, and with that of the contents which the earlier bundler would have given it. */
 export type DigestedFile = readonly [name: string, digest: string, earlierDigest: string]
 
