@@ -56,6 +56,7 @@ export const readConfig = Effect.fnUntraced(function* (env: Environment) {
     watchdogCpuMsMax: optional("WATCHDOG_CPU_MS_MAX", Config.schema(Natural, "WATCHDOG_CPU_MS_MAX")),
     determinism: optional("DETERMINISM", Config.Literals(["guarded", "checked"], "DETERMINISM")),
     build: optional("BUILD", Config.String("BUILD")),
+    buildEnv: optional("BUILD_ENV", commaSeparated("BUILD_ENV")),
     traceKeys: optional("TRACE_KEYS", Config.Boolean("TRACE_KEYS")),
     secrets: optional("SECRETS", commaSeparated("SECRETS")),
     secretsDir: optional("SECRETS_DIR", Config.String("SECRETS_DIR")),
@@ -132,6 +133,8 @@ const SETTINGS = {
     '"guarded" or "checked": how strictly commands are checked for nondeterminism. Use the same value on all replicas',
   BUILD:
     "a name for the code version (build) that this replica runs; the default is a hash of the code. Give all replicas that run the same code the same name",
+  BUILD_ENV:
+    "a comma-separated list of the environment variables that the classes read, which become part of the build",
   TRACE_KEYS:
     "true or false: whether OpenTelemetry spans may include the key (id) of the called actor. Actor keys can be personal data",
   SECRETS: "a comma-separated list of the environment variables to set from files named NAME.secret",

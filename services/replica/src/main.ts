@@ -143,9 +143,18 @@ function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): 
     ...(config.backupEveryMs === undefined ? {} : { backupEveryMs: config.backupEveryMs }),
     ...(config.build === undefined ? {} : { build: config.build }),
     ...(config.traceKeys === undefined ? {} : { traceKeys: config.traceKeys }),
+    env: buildVariablesOf(config),
     ...loginOptionsOf(config),
     ...(replicas === undefined ? {} : { create: { replicas, partitions, log, ...checkpoints } }),
   }
+}
+
+/** Returns the variables that are part of the build. A secret never is, because the log holds a digest of each value. */
+function buildVariablesOf({ buildEnv = [], secrets = [] }: ReplicaConfig): Record<string, string> {
+  const isCovered = (name: string): boolean => buildEnv.includes(name) && !secrets.includes(name)
+  return Object.fromEntries(
+    Object.entries(startVariables).flatMap(([name, value = ""]) => (isCovered(name) ? [[name, value]] : [])),
+  )
 }
 
 async function loadActors(module: string): Promise<ReadonlyArray<ActorClass>> {
@@ -202,6 +211,7 @@ async function flushAndExit(code: 0 | 1): Promise<void> {
 
 // All replicas use UTC, regardless of their machine's time zone.
 process.env["TZ"] = "UTC"
+const startVariables = { ...process.env } // the actors' module may change them
 const dev = DevChannel.open(process.env)
 const log: Pick<DevChannel, "write" | "flush"> = dev ?? new JsonLog(process.stdout)
 const throttle = new EventThrottle((event) => log.write(event))

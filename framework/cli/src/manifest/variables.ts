@@ -3,6 +3,18 @@ import * as z from "zod"
 /** Variables that the rendered files or the replica program set, or depend on. */
 const RESERVED = /^(LOCKSTEP_(?!(ACTOR_BYTES_MAX|BACKUP_EVERY_MS|TRACE_KEYS)$).*|NODE_ENV|PATH|POD_INDEX|TZ)$/
 
+/** Variables that tune the process. They must stay changeable after a crash, for example to raise a memory limit. */
+const OF_THE_PROCESS = /^(LOCKSTEP_.*|OTEL_.*|NODE_OPTIONS|NODE_EXTRA_CA_CERTS)$/
+
+/** Returns those variables of the manifest's `env` that are part of the build. */
+export function buildVariablesOf({
+  env = {},
+}: {
+  readonly env?: Readonly<Record<string, string>> | undefined
+}): Record<string, string> {
+  return Object.fromEntries(Object.entries(env).filter(([name]) => !OF_THE_PROCESS.test(name)))
+}
+
 // These messages never quote the input, which may be a secret in the wrong place.
 const variableName = z
   .string("must be the name of a variable. Its value belongs in keys/NAME.secret")

@@ -10,6 +10,7 @@ import {
   zoneOf,
 } from "../manifest/manifest.ts"
 import { hasWorkers } from "../manifest/workers.ts"
+import { buildVariablesOf } from "../manifest/variables.ts"
 
 /**
  * Extra shutdown time that a replica may need after its running calls have finished. The replica uses this
@@ -31,8 +32,10 @@ export function replicaEnvironment(
 ): Record<string, string> {
   const { group, telemetry, drainMs, watchdogCpuMsMax, backups } = manifest
   const accepted = acceptedRisksOf(manifest)
+  const inBuild = Object.keys(buildVariablesOf(manifest))
   return {
     ...classEnvironment(manifest, dirname(own.key)),
+    ...(inBuild.length > 0 && { LOCKSTEP_BUILD_ENV: inBuild.join() }),
     NODE_ENV: "production",
     LOCKSTEP_SERVERS: nearestFirst(manifest, own.name).map(natsServerUrlOf).join(","),
     LOCKSTEP_GROUP: group,

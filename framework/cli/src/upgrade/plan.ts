@@ -21,6 +21,7 @@ import { isSurgeVoter } from "../apply/voters.ts"
 import type { UpgradeTarget } from "./target.ts"
 import { printable } from "../terminal.ts"
 import { poolOf } from "../apply/placement.ts"
+import { buildVariablesOf } from "../manifest/variables.ts"
 
 /** One existing group of an upgrade. */
 export interface GroupUpgrade {
@@ -56,7 +57,11 @@ export async function planUpgrade({ groups, release }: UpgradeTarget): Promise<U
       })
       if (before === undefined) return []
       const name = process.env["LOCKSTEP_BUILD"] || undefined
-      const candidate = await candidateBuildOf(deployment.classes.actors, name)
+      const candidate = await candidateBuildOf(
+        deployment.classes.actors,
+        name,
+        buildVariablesOf(deployment.manifest),
+      )
       const label = groups.length === 1 ? "" : `${deployment.manifest.group}: `
       const build = candidate.build.digest.slice(0, 8)
       return [

@@ -6,15 +6,16 @@ import {
   usesMessaging,
 } from "@lockstep/actor"
 import { type Build, digest, type Digest, EARLIER_CODE_PART, SEMANTICS_VERSION } from "@lockstep/core"
-import { contentsUnder, packagesUnder, versionsBefore } from "./earlier/versions.ts"
+import { contentsUnder, packagesUnder, variablesUnder, versionsBefore } from "./earlier/versions.ts"
 import { describeEngine } from "./engine.ts"
 import type { ModuleDependencies } from "./module-graph.ts"
 import { dependenciesOfClasses } from "./modules.ts"
+import { type Variables, variablePartsOf } from "./variables.ts"
 
 /**
- * Computes this process's build: the identity of its actor code and its JavaScript engine. By default, a
+ * Computes this process's build: the identity of its actor code, its variables and its JavaScript engine. By default, a
  * digest of the modules identifies the code. If `name` is given, the name replaces that digest. Pass a name
- * if each machine bundles the code itself, or if a class reads configuration at load time.
+ * if each machine bundles the code itself, or if a class reads a file at load time.
  *
  * A group that was killed opens by itself only if `codeUnder` gives the digests that earlier versions of Lockstep have
  * computed. Change its recipe only with `SEMANTICS_VERSION`, and keep the old one for the earlier versions.
@@ -24,13 +25,14 @@ export function describeBuild(
   options: {
     readonly determinism: Determinism
     readonly name?: string | undefined
+    readonly env?: Variables | undefined
     /** The version of the execution rules. Default: that of this version of Lockstep. */
     readonly semantics?: number
     readonly onWarning?: (detail: string) => void
   },
 ): Build {
   const all = [...definitions.values()].toSorted((a, b) => (a.type < b.type ? -1 : 1))
-  const { semantics = SEMANTICS_VERSION, determinism, name } = options
+  const { semantics = SEMANTICS_VERSION, determinism, name, env = {} } = options
   const dependenciesUnder =
     name === undefined
       ? dependenciesOfClasses(all.map(({ actorClass }) => actorClass))
@@ -49,6 +51,7 @@ export function describeBuild(
   const partsUnder = (version: number): ReadonlyArray<readonly [string, string]> => [
     ["framework", String(version)],
     ["determinism", determinism],
+    ...variablePartsOf(variablesUnder(version, env)),
     ...methods,
     ...packagesUnder(version, dependenciesUnder(version)).map(
       ([one, used]) => [`package ${one}`, used] as const,

@@ -91,9 +91,15 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
   /**
    * A name that identifies this build instead of a digest of its code. Use the same name on all replicas of a
    * build, and a new name for each new build. Required if each machine bundles the code itself, or if a class
-   * reads configuration at load time.
+   * reads a file at load time.
    */
   readonly build?: string
+  /**
+   * The environment variables that the classes read, with their values. They become part of the build, so a state
+   * machine never executes an entry again with another value. The option sets no variable. Leave secrets out, because
+   * the log holds a digest of each value. Default: none.
+   */
+  readonly env?: Readonly<Record<string, string>>
   /**
    * Default `deadlineMs` for `drain()`, in milliseconds. Also shown in the replica's status report. Default:
    * 10,000.

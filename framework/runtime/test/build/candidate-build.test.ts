@@ -34,3 +34,12 @@ it("lists those digests in its build, so that it takes over from a killed group"
     EARLIER.map((code) => repeatsBuild(next, { ...build, code: code as Digest }))
   expect([repeats(build), repeats(other)]).toEqual([EARLIER.map(() => true), EARLIER.map(() => false)])
 })
+
+it("covers variables by their digests, but not in the builds of earlier releases", async () => {
+  const [one, five] = await Promise.all(
+    ["one cent", "five cents"].map(async (FEE) => (await candidateBuildOf([Counter], "v1", { FEE })).build),
+  )
+  expect(one?.code).not.toBe(five?.code)
+  expect(one?.parts.get("variable FEE")).toMatch(/^[\da-f]{16}$/)
+  expect(one?.parts.get("earlier code")).toBe(EARLIER.join(" "))
+})

@@ -1,4 +1,5 @@
 import { LEGACY_SEMANTICS_VERSION } from "@lockstep/core"
+import type { Variables } from "../variables.ts"
 
 /** Returns the versions of the execution rules before `version` whose replicas have announced builds, newest first. */
 export function versionsBefore(version: number): ReadonlyArray<number> {
@@ -11,6 +12,11 @@ export function packagesUnder(
   all: { readonly packages: ReadonlyMap<string, string>; readonly imported: ReadonlySet<string> },
 ): ReadonlyArray<readonly [name: string, version: string]> {
   return [...all.packages].filter(([name]) => version > 2 || all.imported.has(name))
+}
+
+/** Returns the variables that a build covers. Up to version 5, it covered none. */
+export function variablesUnder(version: number, variables: Variables): Variables {
+  return version > 5 ? variables : {}
 }
 
 /** The file that defines a class, and the name that a debugger shows for it. They differ after a `sourceURL` comment. */
