@@ -177,7 +177,7 @@ describe("the data of a signed project with two partitions", () => {
       '"balance" is given twice',
     )
     const logs = Object.values(bank.supervisor.output).join("")
-    expect(logs).toMatch(/"actor-edited".*"key":"ada","fields":\["balance"\]/)
+    expect(logs).toMatch(/"actor-edited".*"type":"[^"]+","fields":\["balance"\]/)
     expect(logs).toMatch(/"actors-imported".*"type":"bank\/Voting","created":1,/)
   })
 

@@ -136,7 +136,7 @@ const SETTINGS = {
   BUILD_ENV:
     "a comma-separated list of the environment variables that the classes read, which become part of the build",
   TRACE_KEYS:
-    "true or false: whether OpenTelemetry spans may include the key (id) of the called actor. Actor keys can be personal data",
+    "true or false: whether spans, the log and the health endpoints may show the keys (ids) of actors and overwritten values, which can be personal data",
   SECRETS: "a comma-separated list of the environment variables to set from files named NAME.secret",
   SECRETS_DIR:
     "the path of the folder that holds the files of LOCKSTEP_SECRETS (default: the current folder)",

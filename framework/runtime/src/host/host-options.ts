@@ -115,7 +115,10 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
    * then skips a call that never ends, without an operator. Default: a limit of 5 s, which is only reported.
    */
   readonly watchdog?: WatchdogSettings
-  /** If true, command spans include the actor's key. Default: false, because keys may be personal data. */
+  /**
+   * If true, spans include the actor's key, and so do events and `report()`, which hide keys and values only in
+   * production. Default: false, because keys may be personal data.
+   */
   readonly traceKeys?: boolean
   /**
    * Receives the replica's operational events. An error thrown here becomes an uncaught exception of the

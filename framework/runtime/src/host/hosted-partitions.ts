@@ -10,6 +10,7 @@ import { ReplayTracer } from "../telemetry/traces/replay-tracer.ts"
 import type { GroupHostOptions } from "./group-plan.ts"
 import { ReplicaHost } from "./replica-host.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
+import { hideKeysInEvent } from "../reports/key-filter.ts"
 
 export type PartitionSetup = Omit<ReplicaSetup, "times"> & { readonly options: GroupHostOptions }
 
@@ -61,7 +62,8 @@ export class HostedPartitions {
     const place = { group: group.group, partition, replica }
     const metrics = new ReplicaMetrics(place)
     const eventSinks = [new HostEventLogger(place), new ReplayTracer(place), new FailoverTracer(place)]
-    const onEvent = metrics.countingListener((event) => {
+    const onEvent = metrics.countingListener((whole) => {
+      const event = setup.showsKeys ? whole : hideKeysInEvent(whole)
       for (const one of eventSinks) one.event(event)
       this.#onEvent?.(event)
     })

@@ -19,8 +19,6 @@ interface LargeActorReporterOptions {
   readonly partition: number
   readonly definitions: ReadonlyMap<string, ActorDefinition>
   readonly hasPrimary: boolean
-  /** Keys may be personal data. */
-  readonly showsKeys: boolean
   readonly onEvent: (event: HostEvent) => void
 }
 
@@ -44,18 +42,15 @@ export class LargeActorReporter {
   }
 
   #report(actor: { readonly type: string; readonly key: string } | undefined, row: Uint8Array): void {
-    const { partition, definitions, showsKeys, onEvent } = this.#options
+    const { partition, definitions, onEvent } = this.#options
     const mode = actor && definitions.get(actor.type)?.mode
     if (actor === undefined || mode === undefined) return
     const [{ type, key }, bytes] = [actor, row.length]
     const keys = this.#reported.get(type) ?? []
     if (keys.length >= REPORTS_PER_CLASS_MAX || keys.includes(key)) return
     this.#reported.set(type, [...keys, key])
-    const name = showsKeys
-      ? `${type}(${JSON.stringify(key)})`
-      : `an actor of ${type} (\`traceKeys\` shows its key)`
-    const detail = `${name} holds ${bytes} bytes, so storing or loading it delays its whole partition. ${adviceOn(row, mode)} (docs/guides/modelling-data.md)`
-    onEvent({ event: "large-actor", partition, type, ...(showsKeys && { key }), bytes, detail })
+    const detail = `${type}(${JSON.stringify(key)}) holds ${bytes} bytes, so storing or loading it delays its whole partition. ${adviceOn(row, mode)} (docs/guides/modelling-data.md)`
+    onEvent({ event: "large-actor", partition, type, key, bytes, detail })
   }
 }
 

@@ -16,7 +16,7 @@ import {
   type TracedRun,
 } from "@lockstep/actor"
 import { callerNameOfClientId, decodeOutcomes, isSuccessOutcome } from "@lockstep/core"
-import type { Connection, Environment } from "@lockstep/nats"
+import type { Connection } from "@lockstep/nats"
 import { type Attributes, context, type Context, ROOT_CONTEXT, trace, TraceFlags } from "@opentelemetry/api"
 import type { AttemptEnding, AttemptObservation, EffectRequest } from "../effects/effect-runner.ts"
 import { formatError, type HostEvent } from "../reports/host-event.ts"
@@ -34,7 +34,6 @@ interface ExecutionObserverOptions {
   readonly place: ReplicaLocation
   readonly connection: Pick<Connection, "server">
   readonly definitions: ReadonlyMap<string, ActorDefinition>
-  readonly environment: Environment
   readonly traceKeys: boolean
   readonly activity: ActivityRecorder
   /** Returns the parts of the replica, which are created after its observer. */
@@ -63,13 +62,12 @@ export class ExecutionObserver implements CommandObserver {
   readonly #imports = new Map<string, { created: number; changed: number }>()
 
   constructor(tracer: ExecutionTracer, options: ExecutionObserverOptions) {
-    const { place, traceKeys, environment, onEvent } = options
+    const { place, traceKeys, onEvent } = options
     this.#tracer = tracer
     this.#options = options
     this.#activity = options.activity
     this.#isDev = isDevServer(options.connection)
-    const showsKeys = traceKeys || environment === "development"
-    this.#log = new ActorLogWriter({ place, showsKeys, traceKeys, onEvent })
+    this.#log = new ActorLogWriter({ place, traceKeys, onEvent })
   }
 
   get isWatching(): boolean {

@@ -33,8 +33,6 @@ interface PartitionWatchSetup {
   /** `file` and `trail` are undefined without a `dataDir`. */
   readonly file: StuckFile | undefined
   readonly trail: TrailFile | undefined
-  /** Whether events may name an actor's key. */
-  readonly showsKeys: boolean
   readonly status: () => ReplicaStatus | undefined
   readonly onEvent: (event: HostEvent) => void
 }
@@ -257,7 +255,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   }
 
   report({ cause, stack, code }: Overrun): void {
-    const { partition, showsKeys, onEvent } = this.#setup
+    const { partition, onEvent } = this.#setup
     const execution = this.#execution ?? this.#origin?.record
     const { type, key, member = code?.kind } = execution ?? this.#callOf(code, "culprit") ?? code ?? {}
     const { seq, index } = execution ?? {}
@@ -275,7 +273,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
       event: "stuck",
       partition,
       target: type === undefined ? "a call" : `${type}/${member}`,
-      ...(showsKeys && key !== undefined && { key }),
+      ...(key !== undefined && { key }),
       ...(seq !== undefined && index !== undefined && { seq, index }),
       cause,
       error,

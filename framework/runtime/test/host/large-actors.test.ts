@@ -4,6 +4,7 @@ import { primaryBackup } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { LargeActorReporter } from "../../src/host/large-actors.ts"
 import type { HostEvent } from "../../src/reports/host-event.ts"
+import { hideKeysInEvent } from "../../src/reports/key-filter.ts"
 
 @Replicated({ name: "Essay", version: 1, mode: primaryBackup({ replication: "synchronous" }) })
 class Essay {
@@ -19,8 +20,7 @@ describe("a large actor", () => {
       partition: 0,
       definitions,
       hasPrimary: true,
-      showsKeys: false,
-      onEvent: (event) => events.push(event),
+      onEvent: (event) => events.push(hideKeysInEvent(event)),
     })
     const row = new Uint8Array(2 ** 20)
     const counts = [2, 2, 20].map((length) => {
@@ -38,7 +38,7 @@ describe("a large actor", () => {
     ["its idempotency keys", { title: "x".repeat(1000) }, new Uint8Array(2 ** 20).fill(1)],
   ])("is reported with its largest part: %s", (part, fields, reserved) => {
     const events: Array<HostEvent> = []
-    const options = { partition: 0, definitions: defineActors([Essay]), hasPrimary: true, showsKeys: true }
+    const options = { partition: 0, definitions: defineActors([Essay]), hasPrimary: true }
     const row = Buffer.concat([Buffer.of(1, 0), encodeState(fields, undefined, { reserved })])
     new LargeActorReporter({ ...options, onEvent: (event) => events.push(event) }).observeCheckpoint({
       rows: new Map([[actorRowId("Essay", "a"), row]]),

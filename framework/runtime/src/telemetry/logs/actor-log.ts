@@ -14,14 +14,14 @@ export class ActorLogWriter {
   }
 
   write({ type, member, key, id, seq }: CommandIdentity, line: ActorLogLine, context: Context): void {
-    const { place, showsKeys, onEvent } = this.#options
+    const { place, onEvent } = this.#options
     const span = trace.getSpanContext(context)
     onEvent({
       event: "actor-log",
       ...line,
       type,
       method: member,
-      ...(showsKeys && { key }),
+      key,
       command: id,
       partition: place.partition,
       seq,
@@ -47,9 +47,7 @@ export class ActorLogWriter {
 
 interface ActorLogOptions {
   readonly place: ReplicaLocation
-  /** Whether events include the actor's key, which may be personal data. */
-  readonly showsKeys: boolean
-  /** Whether log records include it. */
+  /** Whether log records include the actor's key, which may be personal data. */
   readonly traceKeys: boolean
   readonly onEvent: (event: HostEvent) => void
 }

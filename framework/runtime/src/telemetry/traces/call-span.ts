@@ -16,6 +16,7 @@ import { ATTRIBUTES } from "../names.ts"
 import { UnfinishedVotingSpan, type UnfinishedVotingSpanBuffer } from "./unsampled/open-vote-spans.ts"
 import type { VoteMismatchLogger } from "../logs/records.ts"
 import { encodeTraceContext } from "./traceparent.ts"
+import { hideKeys } from "../../reports/key-filter.ts"
 
 /** Span names and attributes shared by all calls of one actor method. */
 export interface TracedMethod {
@@ -192,7 +193,8 @@ export function setSpanFailure(call: Span, { _tag, message }: LockstepError): vo
   fail(call, _tag, message)
 }
 
+/** The message never shows a key. With `traceKeys`, the span has it as an attribute. */
 function fail(call: Span, type: string, message: string): void {
   call.setAttribute(ATTRIBUTES.errorType, type)
-  call.setStatus({ code: SpanStatusCode.ERROR, message })
+  call.setStatus({ code: SpanStatusCode.ERROR, message: hideKeys(message) })
 }

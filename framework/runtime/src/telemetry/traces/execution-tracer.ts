@@ -41,6 +41,7 @@ import type { DerivedSpan } from "./derived-span.ts"
 import { decodeTraceContext } from "./traceparent.ts"
 import { formatError } from "../../reports/host-event.ts"
 import { hideSecrets } from "../../reports/secrets.ts"
+import { hideKeys } from "../../reports/key-filter.ts"
 
 /** Creates the `process` and `apply` spans for the traced commands and messages that one replica executes. */
 export class ExecutionTracer {
@@ -262,7 +263,11 @@ class RunningCommand implements CommandTrace {
 function markException(spans: ReadonlyArray<Span>, thrown: Parameters<CommandTrace["fail"]>[0]): void {
   const { name, message, stack } = thrown
   // User code can put any value into an error's message.
-  const exception = { name, ...hideSecrets({ message: typeof message === "string" ? message : "", stack }) }
+  const texts = {
+    message: typeof message === "string" ? hideKeys(message) : "",
+    stack: stack && hideKeys(stack),
+  }
+  const exception = { name, ...hideSecrets(texts) }
   spans[0]?.recordException(exception)
   for (const span of spans) {
     span.setAttribute(ATTRIBUTES.errorType, exception.name)
@@ -339,8 +344,9 @@ function startRunSpan(name: string, attributes: Attributes, parent: Context): Ru
       const summary = summarizeError(error)
       span.setAttribute(ATTRIBUTES.errorType, error instanceof ActorError ? error.code : summary.name)
       if (ending.kind === "failed") {
-        span.recordException({ ...summary, stack: formatError(error) })
-        span.setStatus({ code: SpanStatusCode.ERROR, message: summary.message })
+        const message = hideKeys(summary.message)
+        span.recordException({ ...summary, message, stack: hideKeys(formatError(error)) })
+        span.setStatus({ code: SpanStatusCode.ERROR, message })
       }
     }
     span.end()

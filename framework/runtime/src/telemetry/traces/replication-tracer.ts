@@ -99,10 +99,9 @@ export class ReplicationTracer implements BackupReplicationObserver {
 
   /**
    * Emits a `merge` span to report that a concurrent write overwrote a value. The span omits the actor's key
-   * and the value, because they may be personal data. Both are available in the `overwritten` event that the
-   * replica reports.
+   * and the value, because they may be personal data. With `traceKeys`, the `overwritten` event has both.
    */
-  #traceOverwrite({ type, field, by }: OverwrittenValue): void {
+  #traceOverwrite({ type, field, by }: Omit<OverwrittenValue, "key" | "value">): void {
     const attributes = { ...this.#attributes, [ATTRIBUTES.peer]: by, [ATTRIBUTES.field]: `${type}/${field}` }
     trace
       .getTracer(INSTRUMENTATION_SCOPE)
