@@ -16,19 +16,20 @@ export function callerNameOf(client: string, callers: CallerIdentityMode | undef
   return callers === "named" ? callerNameOfClientId(client) : undefined
 }
 
-/** Returns the reason why this client may not call the method, or undefined if it may. */
+/** Returns the reason why this client may not call the method, or undefined if it may. `owner` names what has the list. */
 export function accessDenialReason(
   { allow }: Pick<ActorMethod, "allow">,
   client: string,
   callers: CallerIdentityMode | undefined,
+  owner = "the method",
 ): string | undefined {
   if (isOperatorClient(client)) return "the operator's key cannot call actors"
   if (allow === undefined || callers === "unrestricted") return undefined
   if (callers !== "named")
-    return "the method has an `allow` list, but the group is not signed, so callers cannot be authenticated"
+    return `${owner} has an \`allow\` list, but the group is not signed, so callers cannot be authenticated`
   const name = callerNameOfClientId(client)
-  if (name === undefined) return "the method has an `allow` list, but the client has no `callerName`"
-  return allow.has(name) ? undefined : `caller ${JSON.stringify(name)} is not in the method's \`allow\` list`
+  if (name === undefined) return `${owner} has an \`allow\` list, but the client has no \`callerName\``
+  return allow.has(name) ? undefined : `caller ${JSON.stringify(name)} is not in ${owner}'s \`allow\` list`
 }
 
 /**

@@ -20,6 +20,8 @@ export interface ActorDefinition {
   /** The period for which an actor keeps every idempotency key. Undefined if the class sets none: it is then a day. */
   readonly idempotencyPeriodMs: number | undefined
   readonly messaging: boolean
+  /** The callers that may subscribe to the events. Undefined if the methods' `allow` lists decide. */
+  readonly subscribers?: ReadonlySet<string> | "anyone"
   readonly values: ValueClasses
   /** Whether the constructor creates a `Table`. If not, no field may hold one. */
   readonly hasTables: boolean
@@ -80,6 +82,8 @@ export interface ActorMethod {
   readonly form: ValueForm
   /** Names of the callers that may call the method. Undefined allows every caller. */
   readonly allow: ReadonlySet<string> | undefined
+  /** Whether the method says `allow: "anyone"`, which also opens it to the gateway's requests without a token. */
+  readonly isForAnyone?: true
   /**
    * Whether the method's last parameter receives the `ActorContext` or an ordinary argument. If the method
    * declares argument schemas, the classified parameter is instead the first parameter that has no schema.

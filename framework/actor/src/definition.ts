@@ -104,6 +104,7 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     onError: options.onError ?? "rollback",
     idempotencyKeys: options.idempotencyKeys ?? "per-caller",
     ...readMessaging(actorClass, options),
+    ...readSubscribers(options, fail),
     declared: {
       ...(options.onError && { onError: options.onError }),
       ...(options.idempotencyKeys && { idempotencyKeys: options.idempotencyKeys }),
@@ -272,6 +273,22 @@ function readMessaging(
   return { messaging, expiresAfterMs }
 }
 
+function readSubscribers(
+  { events, messaging }: ReplicatedOptions,
+  fail: (problem: string, remedy: string) => never,
+): Pick<ActorDefinition, "subscribers"> {
+  if (events === undefined) return {}
+  if (messaging !== true) fail("the option `events` needs messaging", "Add `messaging: true` to @Replicated")
+  const allow = events?.allow
+  if (allow === "anyone") return { subscribers: allow }
+  if (!Array.isArray(allow) || !allow.every((name) => typeof name === "string" && !name.includes(":")))
+    fail(
+      "`events.allow` must be an array of caller names, because actors cannot subscribe",
+      'Write events: { allow: ["reports"] }, or events: { allow: "anyone" }',
+    )
+  return { subscribers: new Set(allow) }
+}
+
 /** Distinguishes a replication mode from an unrelated static `mode` property. */
 function isMode(value: unknown): value is Mode {
   return typeof value === "object" && value !== null && "kind" in value && "traits" in value
@@ -420,6 +437,7 @@ function readMember(actorClass: ActorClass, at: object, name: string, how: Decor
     form,
     implementation,
     allow: allow === "anyone" ? undefined : allow && new Set(allow),
+    ...(allow === "anyone" && { isForAnyone: true }),
     transaction,
     lastParameter: isPrimitive
       ? "argument"

@@ -123,7 +123,7 @@ describe("replica-side validation", () => {
   it.each<[string, StandardSchemaV1]>([
     ["is asynchronous", z.number().refine(() => Promise.reject(new Error("no database here")))],
     ["is asynchronous", z.number().superRefine(async () => undefined)],
-    ["calls crypto.randomUUID", z.number().refine(() => crypto.randomUUID() !== "")],
+    ["calls crypto.randomUUID", z.number().refine(() => crypto.randomUUID().length > 0)],
     ["randomness", z.number().refine(() => Math.random() < 2)],
   ])("refuses a call with a check that it cannot run: %s", (reason, schema) => {
     const { send, stage } = echoOf(schema)

@@ -26,7 +26,13 @@ export interface OrderEvent {
 type OrderContext = ActorContext<OrderEvent>
 
 /** One purchase. */
-@Replicated({ name: "shop/Order", group: "shop", messaging: true, expiresAfter: "90 days" })
+@Replicated({
+  name: "shop/Order",
+  group: "shop",
+  messaging: true,
+  events: { allow: "anyone" },
+  expiresAfter: "90 days",
+})
 export class Order {
   status: OrderStatus | undefined = undefined
   owner = ""
@@ -36,7 +42,7 @@ export class Order {
    * The whole purchase. If a step is refused, or the run is cancelled, the `undo` steps run in reverse order. A bug,
    * or a provider that stays down, suspends the run until it is resumed.
    */
-  @Workflow({ args: [Key, Items, Seconds], returns: Receipt })
+  @Workflow({ args: [Key, Items, Seconds], returns: Receipt, allow: "anyone" })
   *checkout(owner: string, items: Items, holdSeconds: number, context: WorkflowContext): Steps<Receipt> {
     const order = context.actor(Order, context.key)
     const wallet = context.actor(Wallet, owner)
@@ -69,13 +75,13 @@ export class Order {
   }
 
   /** The shopper accepts the price. The waiting run goes on. */
-  @Command({ returns: Nothing })
+  @Command({ returns: Nothing, allow: "anyone" })
   confirm(context: OrderContext): void {
     if (this.status !== "held") throw new ActorError("NotHeld", this.status)
     this.enter("confirmed", context)
   }
 
-  @Query({ returns: OrderStatus.optional() })
+  @Query({ returns: OrderStatus.optional(), allow: "anyone" })
   getStatus(): OrderStatus | undefined {
     return this.status
   }

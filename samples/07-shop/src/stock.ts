@@ -38,7 +38,7 @@ export class Stock {
     this.holds.delete(order)
   }
 
-  @Query({ returns: z.object({ available: Total, sold: Total }) })
+  @Query({ returns: z.object({ available: Total, sold: Total }), allow: "anyone" })
   count(): { readonly available: number; readonly sold: number } {
     return { available: this.available, sold: this.sold }
   }

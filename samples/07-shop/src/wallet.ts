@@ -19,7 +19,7 @@ export class Wallet {
     return cents
   }
 
-  @Query({ returns: Total })
+  @Query({ returns: Total, allow: "anyone" })
   balance(): number {
     return this.cents
   }

@@ -1,5 +1,12 @@
 import type { HttpRequestOptions } from "lockstep"
-import { type ApiMethod, argumentsFromJson, InvalidJson, type Json, parseJson } from "lockstep/dynamic"
+import {
+  type ApiMethod,
+  argumentsFromJson,
+  InvalidJson,
+  type Json,
+  type JsonSchema,
+  parseJson,
+} from "lockstep/dynamic"
 import { checkDepth, readBody, readWholeBody } from "./body.ts"
 import type { Incoming } from "./exchange.ts"
 import { Refusal } from "./problem.ts"
@@ -11,8 +18,43 @@ export async function readArguments(exchange: Incoming, method: ApiMethod): Prom
   if (method.request !== undefined) return [await readRequest(exchange, method.request)]
   const { request, limits } = exchange
   const body = request.method === "POST" ? await readBody(request, limits.bodyBytesMax) : ""
-  return argumentsFromJson(method, argumentsOf(exchange, method, body))
+  const args = await argumentsFromJson(method, argumentsOf(exchange, method, body))
+  const unchecked = uncheckedParameterOf(method, args.length)
+  if (unchecked === undefined) return args
+  throw new Refusal(
+    "InvalidRequest",
+    `${method.target} cannot be called over HTTP, because nothing checks its parameter ${unchecked}. Nothing was executed. Give the method schemas in args; z.any() accepts every value.`,
+  )
 }
+
+/**
+ * Returns the name of a parameter that nothing would check among the first `argumentCount`. An object from HTTP may lack a
+ * field that its TypeScript type promises, and the method would compute with `undefined`.
+ */
+export function uncheckedParameterOf(
+  { parameters, transforms }: ApiMethod,
+  argumentCount = parameters.findLastIndex(({ isOptional }) => !isOptional) + 1,
+): string | undefined {
+  if (transforms !== undefined) return undefined // the method has `args`
+  return parameters.slice(0, argumentCount).find(({ schema }) => !isWholeType(schema))?.name
+}
+
+/** Whether the type that the compiler has recorded says all about a value. A value class's `decode` checks its data. */
+function isWholeType(schema: JsonSchema): boolean {
+  const { type, required, anyOf } = schema
+  // An object stands for a tagged value, and a union for the subclasses of a value class.
+  return WHOLE_TYPES.has(Array.isArray(required) ? required[0] : type) || anyOf !== undefined
+}
+
+const WHOLE_TYPES: ReadonlySet<unknown> = new Set([
+  "string",
+  "number",
+  "boolean",
+  "$bigint",
+  "$date",
+  "$bytes",
+  "$value",
+])
 
 /** Returns the fields of an `HttpRequest`. The query string is left to `authorize`, because it may hold a secret. */
 async function readRequest(

@@ -3,6 +3,7 @@ import { type DynamicClient, InvalidJson, UnknownTarget } from "lockstep/dynamic
 import { unauthorizedRefusal } from "./access.ts"
 import type { Caller } from "./caller.ts"
 import type { Grant } from "./exchange.ts"
+import { checkMethodOpened, checkOpened, checkResultDescribed } from "./exposure.ts"
 import type { Authorization, GatewayLimits, GatewayOptions, GatewayTarget, TargetOf } from "./options.ts"
 import { Refusal } from "./problem.ts"
 import { Users } from "./users.ts"
@@ -57,18 +58,29 @@ export class Authorizer {
   }
 
   /** Admits a request. Rejects with a Refusal, or with TypeError for a mistake in the options. */
-  async admit(request: Request, target: GatewayTarget): Promise<Grant> {
+  async admit(request: Request, target: GatewayTarget, reader: DynamicClient): Promise<Grant> {
     const sender = target.kind === "call" && this.#webhooks.get(`${target.class}.${target.method}`)
     if (sender) return admitWebhook(sender, target)
     if (this.#authorize === undefined) throw unauthorizedRefusal(request)
-    const answer = checkAnswer(await ask(this.#authorize, request, Object.freeze(target)))
+    const answer = checkAnswer(
+      await ask(this.#authorize, request, Object.freeze(this.#guarded(target, reader))),
+    )
     if (answer.refuse === 401) throw new Refusal("Unauthorized", answer.detail ?? "Sign in first.")
     if (answer.refuse !== undefined)
       throw new Refusal("Forbidden", answer.detail ?? "You may not make this request. Nothing was executed.")
-    const grant = { caller: this.#callerOf(answer.caller, "authorize"), isPublic: true }
-    if (answer.user !== undefined) return { ...grant, user: this.#users.admit(answer.user, grant.caller) }
-    grant.caller.admit()
-    return grant
+    const caller = this.#callerOf(answer.caller, "authorize")
+    // All visitors who have not signed in may have the empty name.
+    const user = answer.user ? this.#users.admit(answer.user, caller) : undefined
+    if (user === undefined) caller.admit()
+    await checkOpened(caller.client ?? (await caller.connect()), target, answer.caller)
+    return { caller, user, isPublic: true }
+  }
+
+  /** `authorize` may read the arguments before it has chosen a caller. Their errors must describe no closed method. */
+  #guarded(target: GatewayTarget, reader: DynamicClient): GatewayTarget {
+    if (target.kind !== "call") return target
+    const callers = this.#callers.flatMap(({ name }) => name ?? [])
+    return { ...target, args: () => checkMethodOpened(reader, target, callers).then(target.args) }
   }
 
   #callerOf(name: string, source: string): Caller {
@@ -95,7 +107,9 @@ async function warnIfUnknown(webhook: string, caller: Caller): Promise<void> {
 async function admitWebhook(caller: Caller, { class: type, method }: TargetOf<"call">): Promise<Grant> {
   caller.admit()
   const client = await caller.connect()
-  if ((await client.methodOf(type, method)).request !== undefined) return { caller, isPublic: true }
+  const described = await client.methodOf(type, method)
+  checkResultDescribed(described)
+  if (described.request !== undefined) return { caller, isPublic: true }
   throw new TypeError(
     `${type}.${method} is listed in webhooks, but cannot check a signature. Give it args: [HttpRequest.schema(…)], or remove it from webhooks.`,
   )
@@ -127,7 +141,7 @@ async function ask(
     return await Promise.race([authorize(request, target), promise])
   } catch (cause) {
     // These come from `target.args()`.
-    if ([Refusal, InvalidJson, UnknownTarget].some((kind) => cause instanceof kind)) throw cause
+    if (cause instanceof Refusal || cause instanceof InvalidJson) throw cause
     const detail =
       "The request could not be authorized. Nothing was executed. The gateway's log has the cause."
     throw new Refusal("InternalError", detail, { cause })

@@ -59,5 +59,9 @@ function optionsOf({ request, user, isPublic }: Exchange, method: ApiMethod): Ca
       idempotencyKey: hash("sha256", JSON.stringify([user.name, idempotencyKey]), "base64url"),
     }
   // A forged webhook could use up the sender's key, and a repetition with a new signature would conflict with it.
-  return method.request === undefined ? options : { ...options, idempotencyKey: undefined }
+  if (method.request !== undefined) return { ...options, idempotencyKey: undefined }
+  throw new Refusal(
+    "InvalidRequest",
+    "The header Idempotency-Key needs a user, or visitors would get each other's results. Nothing was executed. Let authorize return user, which may be the id of an anonymous session.",
+  )
 }

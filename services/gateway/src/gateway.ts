@@ -5,6 +5,7 @@ import { answerCall } from "./call.ts"
 import type { Caller } from "./caller.ts"
 import { answerEvents, retryResponse } from "./events.ts"
 import { type Exchange, type Grant, jsonResponse } from "./exchange.ts"
+import { openedApiOf } from "./exposure.ts"
 import { type FailureListener, failureListenerOf } from "./failure-log.ts"
 import { answerKeys } from "./keys.ts"
 import { resolveLimits } from "./limits.ts"
@@ -119,7 +120,7 @@ async function handle(
     const reader = caller?.client ?? (await (caller?.connect() ?? authorizer.clientFor(request)))
     const target = await parse({ request, limits }, path, reader)
     const grant: Grant =
-      caller === undefined ? await authorizer.admit(request, target) : { caller, isPublic: false }
+      caller === undefined ? await authorizer.admit(request, target, reader) : { caller, isPublic: false }
     caller = grant.caller
     const { user, isPublic } = grant
     exchange = {
@@ -166,7 +167,9 @@ function answer(
       checkMethod(exchange.request, "GET")
       const basePath = publicBasePathOf(exchange.request, exchange.basePath)
       const jsonParameters = jsonParametersOf(exchange.request.url)
-      return jsonResponse(documents.textOf(client.api, { basePath, isOpen, jsonParameters }))
+      const { isPublic, caller } = exchange
+      const api = isPublic ? openedApiOf(client.api, caller.name ?? "") : client.api
+      return jsonResponse(documents.textOf(api, { basePath, isOpen, isPublic, jsonParameters }))
     }
   }
 }

@@ -11,7 +11,8 @@ export interface GatewayOptions {
   readonly callers: ReadonlyArray<GatewayCaller> | "open"
   /**
    * Decides each request that has no caller's token, such as a browser's. It reads the body only with `target.args()`. If it
-   * throws, or takes more than 10 seconds, the status is 500. Default: such a request gets 401.
+   * throws, or takes more than 10 seconds, the status is 500. The request then reaches only a method or events whose
+   * `allow` names its caller, or is `"anyone"`. Default: such a request gets 401.
    */
   readonly authorize?: (request: Request, target: GatewayTarget) => Authorization | Promise<Authorization>
   /**
@@ -80,7 +81,7 @@ export type TargetOf<Kind> = Extract<GatewayTarget, { readonly kind: Kind }>
 
 /**
  * The answer of `authorize`. `caller` is one of the gateway's callers. A `user` has limits and idempotency keys of
- * its own. `refuse` is the response's status, and `detail` its explanation.
+ * its own, and a command without one cannot have an `Idempotency-Key`. `refuse` is the response's status, and `detail` its explanation.
  */
 export type Authorization =
   | { readonly caller: string; readonly user?: string | undefined; readonly refuse?: undefined }

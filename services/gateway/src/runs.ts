@@ -1,6 +1,7 @@
 import { ActorError, InvalidArgument, type RunHandle, type RunStatus } from "lockstep"
 import { type DynamicClient, stringifyJson, toJson } from "lockstep/dynamic"
 import { type Exchange, jsonResponse } from "./exchange.ts"
+import { checkMethodOpened } from "./exposure.ts"
 import type { TargetOf } from "./options.ts"
 import { checkMethod, Refusal, unknownRunRefusal } from "./problem.ts"
 import { reserveStream } from "./stream-slot.ts"
@@ -14,7 +15,7 @@ export const WAIT_SECONDS_MAX = 50
 export async function answerRun(
   exchange: Exchange,
   client: DynamicClient,
-  { id, action }: TargetOf<"run">,
+  { id, action, class: type }: TargetOf<"run">,
 ): Promise<Response> {
   const { request, caller } = exchange
   const isCancel = action === "cancel"
@@ -28,12 +29,13 @@ export async function answerRun(
   caller.beginCall()
   try {
     const run = client.run(id)
+    // Only the status names the run's workflow.
+    const first = exchange.isPublic ? await run.status() : undefined
+    if (first !== undefined)
+      await checkMethodOpened(client, { class: type, method: first.workflow }, [caller.name ?? ""])
     if (isCancel) exchange.worstEffect = "unknown"
-    const status = await (isCancel ? run.cancel() : statusAfterWait(exchange, run))
-    // The reason may quote an exception, or the arguments of a step.
-    const hidden = exchange.isPublic &&
-      status.mismatch !== undefined && { mismatch: "an operator must resume the run" }
-    return jsonResponse(stringifyJson(toJson({ ...status, ...hidden })))
+    const status = await (isCancel ? run.cancel() : statusAfterWait(exchange, run, first))
+    return jsonResponse(stringifyJson(toJson(shownStatusOf(exchange, status))))
   } catch (cause) {
     throw isUnknownRun(cause) ? unknownRunRefusal(id) : cause
   } finally {
@@ -48,7 +50,7 @@ export async function answerStart(exchange: Exchange, run: RunHandle, session: s
   // The run has started, so its caller must learn the id even if the wait fails.
   const status =
     waitMsOf(request.headers) > 0 ? await statusAfterWait(exchange, run).catch(() => undefined) : undefined
-  const ended = status?.endedMs === undefined ? undefined : status
+  const ended = status?.endedMs === undefined ? undefined : shownStatusOf(exchange, status)
   return new Response(stringifyJson(toJson({ id, ...ended, statusUrl, cancelUrl: `${statusUrl}/cancel` })), {
     status: ended === undefined ? 202 : 200,
     headers: {
@@ -60,10 +62,25 @@ export async function answerStart(exchange: Exchange, run: RunHandle, session: s
   })
 }
 
+/**
+ * Hides the inside of a run from a request without a token. A step names another actor's key, and the reason of a
+ * suspension or a defect may quote an exception or a step's arguments.
+ */
+function shownStatusOf({ isPublic }: Exchange, status: RunStatus): RunStatus {
+  if (!isPublic) return status
+  const { waitsFor, mismatch, error } = status
+  return {
+    ...status,
+    waitsFor: waitsFor.map((step) => ({ ...step, target: "" })),
+    ...(mismatch !== undefined && { mismatch: "an operator must resume the run" }),
+    ...(error?.isDefect === true && { error: { ...error, data: null } }),
+  }
+}
+
 /** The wait ends with the run, at its limit, when the HTTP caller leaves, or when the gateway closes. */
-async function statusAfterWait(exchange: Exchange, run: RunHandle): Promise<RunStatus> {
+async function statusAfterWait(exchange: Exchange, run: RunHandle, known?: RunStatus): Promise<RunStatus> {
   const { request } = exchange
-  const [status, waitMs] = [await run.status(), waitMsOf(request.headers)]
+  const [status, waitMs] = [known ?? (await run.status()), waitMsOf(request.headers)]
   if (status.endedMs !== undefined || waitMs === 0 || exchange.caller.isClosing) return status
   const ending = reserveStream(exchange)
   const timer = setTimeout(() => ending.abort(), waitMs)

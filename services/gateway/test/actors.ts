@@ -13,11 +13,18 @@ import { z } from "zod"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 
-@Replicated({ name: "bank/Account", version: 1, mode, messaging: true, onError: "rollback" })
+@Replicated({
+  name: "bank/Account",
+  version: 1,
+  mode,
+  messaging: true,
+  events: { allow: "anyone" },
+  onError: "rollback",
+})
 export class Account {
   cents = 0
 
-  @Command({ args: [z.int().min(1)], returns: z.int() })
+  @Command({ args: [z.int().min(1)], returns: z.int(), allow: "anyone" })
   deposit(cents: number, context: ActorContext): number {
     context.emit({ cents: BigInt(cents) })
     return (this.cents += cents)
@@ -56,7 +63,7 @@ export class Account {
     return name.repeat(times ?? 1)
   }
 
-  @Query()
+  @Query({ args: [z.unknown()] })
   echo(value: unknown): unknown {
     return value
   }

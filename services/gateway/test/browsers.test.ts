@@ -28,7 +28,7 @@ class Hook {
     return request.form().get("a")
   }
 
-  @Workflow({ onFailure: "suspend" })
+  @Workflow({ onFailure: "suspend", allow: ["web", "auditor"] })
   *crash(context: WorkflowContext): Steps<void> {
     yield* context.until(() => true)
     throw new Error("a secret")
@@ -110,7 +110,7 @@ describe("authorize", () => {
     await using gateway = mount({ authorize })
     for (const rest of ["?cents=2", " [2]", ' {"cents":2}'])
       await resultOf(gateway.as("", `POST /actors/bank%2FAccount/a%2Fb/deposit${rest}`))
-    await resultOf(gateway.as("", `GET ${ACCOUNTS}/?prefix=a%2F`))
+    expect((await gateway.as("", `GET ${ACCOUNTS}/?prefix=a%2F`)).status).toBe(403)
     const call = { kind: "call", class: "bank/Account", key: "a/b", method: "deposit", args: [2] }
     expect(seen).toEqual([call, call, call, { kind: "keys", class: "bank/Account", prefix: "a/" }])
     expect((await gateway.as("", `POST ${ACCOUNTS}/a/deposit [0]`)).status).toBe(400)

@@ -5,7 +5,16 @@ import { documentOf } from "../src/openapi/document.ts"
 const NOTHING = { type: "object", properties: { $undefined: { const: true } } }
 
 function methodOf(name: string, more: Partial<ApiMethod> = {}): ApiMethod {
-  return { name, target: name, kind: "command", isAsynchronous: false, parameters: [], result: {}, ...more }
+  return {
+    name,
+    target: name,
+    kind: "command",
+    isAsynchronous: false,
+    parameters: [],
+    transforms: [],
+    result: {},
+    ...more,
+  }
 }
 
 function documentFor(classes: Readonly<Record<string, ReadonlyArray<ApiMethod>>>) {

@@ -38,7 +38,7 @@ const Tags = z.preprocess(
   messaging: true,
 })
 class Values {
-  @Query()
+  @Query({ args: [z.unknown()] })
   echo(value: unknown): unknown {
     return value
   }
@@ -137,7 +137,7 @@ it("returns a long integer with the same digits, or refuses it", async () => {
 })
 
 it.each(["[", "[draft] title", '"a" or b', "{name}"])(
-  "takes %s as text for a parameter without a schema, but only by GET",
+  "takes %s as text for a parameter that takes any value, but only by GET",
   async (text) => {
     const path = `echo?value=${encodeURIComponent(text)}`
     expect(await resultOf(ask(path))).toBe(text)

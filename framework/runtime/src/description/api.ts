@@ -45,6 +45,8 @@ export interface ApiClass {
   readonly mode: ModeContract
   /** Whether the class has `messaging: true`, and so can have events. */
   readonly messaging: boolean
+  /** The option `events` in `@Replicated`. Absent if the class lacks it. */
+  readonly events?: { readonly allow: ReadonlyArray<string> | "anyone" }
   /** The sorted names of the value classes. Absent if the class lacks the option `values`. */
   readonly values?: ReadonlyArray<string>
   /** The commands and queries, in the order of the class's source. */
@@ -63,6 +65,8 @@ export interface ApiMethod {
   readonly isAsynchronous: boolean
   /** The callers that may call the method. Absent if every caller may. */
   readonly allow?: ReadonlyArray<string>
+  /** Present if the method says `allow: "anyone"`. */
+  readonly isForAnyone?: true
   /** The parameters in order, without the context. */
   readonly parameters: ReadonlyArray<ApiParameter>
   /**

@@ -135,7 +135,7 @@ export function declarationOf({
 
 /** Completes a replica's description of a class with what follows from its group and its mode. */
 export function apiClassOf(
-  { name, version, mode, messaging, values, methods }: ClassDescription,
+  { name, version, mode, messaging, events, values, methods }: ClassDescription,
   group: string,
 ): ApiClass {
   return {
@@ -144,6 +144,7 @@ export function apiClassOf(
     version,
     mode: { ...mode, reads: modeFromRules(mode)?.traits.reads ?? mode.reads },
     messaging,
+    ...(events && { events }),
     ...(values && { values }),
     methods: methods.map((method) => ({
       ...method,

@@ -16,19 +16,20 @@ import {
 } from "@lockstep/replication"
 import { valueNamesOf } from "../classes/class-shape.ts"
 import { replicationModeOf } from "../classes/hosting.ts"
-import type { ApiMethod, ApiParameter } from "./api.ts"
+import type { ApiClass, ApiMethod, ApiParameter } from "./api.ts"
 import { argumentSchemaOf, resultSchemaOf, schemaOfDesignType } from "./schema/convert.ts"
 
 /** A class's entry in a contract, with the fields that a description adds. */
 export interface ClassDescription extends ClassContract {
   readonly messaging: boolean
+  readonly events?: NonNullable<ApiClass["events"]>
   readonly values?: ReadonlyArray<string>
   readonly methods: ReadonlyArray<MethodContract & MethodDetails>
 }
 
 type MethodDetails = Pick<
   ApiMethod,
-  "allow" | "parameters" | "transforms" | "request" | "result" | "workflow"
+  "allow" | "isForAnyone" | "parameters" | "transforms" | "request" | "result" | "workflow"
 >
 
 /** Returns a replica's description. It is a contract with more fields, so `decodeContract` reads it. */
@@ -54,19 +55,24 @@ function describeClass(contract: ClassContract, definition?: ActorDefinition): C
     isAsynchronous: member.isAsynchronous,
     ...detailsOf(member, definition),
   }))
-  return { ...contract, messaging: definition.messaging, ...valueNamesOf(definition), methods }
+  const { messaging, subscribers } = definition
+  const events = subscribers && {
+    events: { allow: subscribers === "anyone" ? subscribers : [...subscribers] },
+  }
+  return { ...contract, messaging, ...events, ...valueNamesOf(definition), methods }
 }
 
 function detailsOf(
   member: ActorMethod,
   { actorClass: { prototype }, values }: ActorDefinition,
 ): MethodDetails {
-  const { allow, args, returns, name, workflow } = member
+  const { allow, isForAnyone, args, returns, name, workflow } = member
   const names = parameterNamesOf(member)
   const schemas = args?.map((one) => argumentSchemaOf(one, values))
   const request = requestOptionsOf(args?.[0])
   return {
     ...(allow && { allow: [...allow] }),
+    ...(isForAnyone && { isForAnyone }),
     parameters:
       schemas?.map(({ schema, isOptional }, i) => ({ name: names(i), schema, isOptional })) ??
       untypedParametersOf(member, designOf(prototype, name, "design:paramtypes"), values),

@@ -1,4 +1,4 @@
-import { type RunHandle, checkActorKey } from "@lockstep/actor"
+import { type RunHandle, type RunStatus, checkActorKey } from "@lockstep/actor"
 import {
   clientClosedError,
   type Diverged,
@@ -27,6 +27,7 @@ import { type KeyPage, type KeyPageOptions, readKeyPage } from "./key-page.ts"
 import { resolveDefaultGroup } from "../telemetry/traces/dev-server.ts"
 import { isSameGroup, ProjectWatch } from "./project-watch.ts"
 import { type CallOptions, type CallResult, RemoteClass, SESSIONS_AFTER } from "./remote-class.ts"
+import { declaredResultOf } from "./result.ts"
 
 /** Options for {@link connectDynamic}. */
 export interface DynamicConnectOptions extends Omit<ConnectOptions, "session"> {
@@ -64,7 +65,7 @@ export interface DynamicClient extends AsyncDisposable {
   /**
    * Calls a command or a query. Rejects with the errors of a typed client's call and those of `methodOf`. An
    * invalid `reads` is an InvalidArgument, and an invalid `session` is an {@link InvalidSession}. The result of a
-   * workflow is the id of its run: see `run`.
+   * workflow is the id of its run: see `run`. A result has only the fields that `returns` declares.
    */
   call(
     type: string,
@@ -216,7 +217,7 @@ class ProjectClient implements DynamicClient {
       return this.#find(type, method).then(() => this.call(type, key, method, args, options))
     try {
       const remote = this.#remoteOf(known)
-      const member = remote.definition.members.get(method)
+      const member = remote.members.get(method)
       invariant(member !== undefined, "a declared class has the methods of its description")
       const parent = options.traceparent === undefined ? undefined : parseTraceparent(options.traceparent)
       if (parent === undefined) return remote.call(key, member, args, options)
@@ -233,7 +234,11 @@ class ProjectClient implements DynamicClient {
       const known = this.#classes.get(type) ?? (await this.#find(type))
       if (known.api.group !== group || executorsOf(known.api.mode.kind) !== "all") return null
       found = group
-      return (await this.#remoteOf(known).call(key, member, [token], {})).result
+      const { result } = await this.#remoteOf(known).call(key, member, [token], {})
+      const status = result as RunStatus | null // the result of both built-in methods
+      const { target = "", workflow } = known.methods.get(status?.workflow ?? "") ?? {}
+      if (status?.result === undefined || workflow === undefined) return status
+      return { ...status, result: await declaredResultOf(target, workflow.result, status.result) }
     }
     return this.#runs.handleOf(
       id,

@@ -22,8 +22,10 @@ import type { GroupClient } from "../client/group-client.ts"
 import type { PartitionClient } from "../client/partition-client.ts"
 import { CallSession } from "../client/session.ts"
 import { checkReadConsistency, defaultReadConsistencyOf, replicationModeOf } from "../classes/hosting.ts"
-import type { ApiClass } from "../description/api.ts"
+import type { ApiClass, JsonSchema } from "../description/api.ts"
 import { declarationOf, declareActor } from "../description/declaration.ts"
+import { isAny } from "../description/schema/forms.ts"
+import { declaredResultOf } from "./result.ts"
 
 /** Options for {@link DynamicClient.call}. */
 export interface CallOptions {
@@ -39,7 +41,7 @@ export interface CallOptions {
 
 /** The result of {@link DynamicClient.call}. */
 export interface CallResult {
-  /** The method's result. `toJson` gives its JSON form. */
+  /** The method's result, without the fields that its `returns` does not declare. `toJson` gives its JSON form. */
   readonly result: unknown
   /** The token for the caller's next call. Empty if no mode in use needs one. */
   readonly session: string
@@ -68,6 +70,8 @@ export class RemoteClass {
   readonly definition: ActorDefinition
   readonly mode: ReplicationMode
   readonly client: GroupClient
+  /** The methods by name, each with a `returns` that drops what its description does not declare. */
+  readonly members: ReadonlyMap<string, ActorMethod>
   readonly #partitions: Array<PartitionClient | undefined> = []
   #waiters = 0
 
@@ -77,6 +81,13 @@ export class RemoteClass {
     this.definition = defineActor(actorClass)
     this.mode = replicationModeOf(actorClass)
     this.client = client
+    const results = new Map(api.methods.map(({ name, result }) => [name, result]))
+    this.members = new Map(
+      Array.from(this.definition.members, ([name, member]) => [
+        name,
+        withResult(member, results.get(name) ?? {}),
+      ]),
+    )
   }
 
   /** Throws InvalidArgument, or rejects with the errors of a call. */
@@ -157,6 +168,14 @@ export class RemoteClass {
       "The call was not sent; retry later. If the error persists while all replicas are connected, the token is damaged or its writes are lost, so call without it",
     )
   }
+}
+
+function withResult(member: ActorMethod, schema: JsonSchema): ActorMethod {
+  if (isAny(schema)) return member
+  const validate = async (result: unknown): Promise<{ value: unknown }> => ({
+    value: await declaredResultOf(member.target, schema, result),
+  })
+  return { ...member, returns: { "~standard": { version: 1, vendor: "lockstep", validate } } }
 }
 
 function encodeCall(

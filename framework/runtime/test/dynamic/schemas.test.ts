@@ -158,9 +158,9 @@ describe("a schema", () => {
     }
   })
 
-  it("of a Buffer needs the replicas to run it, because they skip its checks otherwise", () => {
-    const small = z.instanceof(Buffer).refine(({ length }) => length < 10)
-    expect(argumentSchemaOf(small).needsWholeSchema).toBe(true)
+  it("of a Buffer needs the replicas to run it, because they skip its union otherwise", () => {
+    const photo = z.union([z.instanceof(Buffer), z.string().refine((url) => url.startsWith("https:"))])
+    expect(argumentSchemaOf(photo).needsWholeSchema).toBe(true)
   })
 
   it("names the problem in the member of a union that was meant", async () => {

@@ -1,6 +1,7 @@
 import { hash } from "node:crypto"
 import { isDeepStrictEqual } from "node:util"
 import { type Api, type ApiClass, type ApiMethod, type Json, stringifyJson } from "lockstep/dynamic"
+import { uncheckedParameterOf } from "../arguments.ts"
 import { quote, Refusal } from "../problem.ts"
 import { COMMON_COMPONENTS } from "./components.ts"
 import { Names } from "./names.ts"
@@ -11,6 +12,8 @@ import { Schemas } from "./schemas.ts"
 export interface DocumentOptions {
   readonly basePath: string
   readonly isOpen: boolean
+  /** Whether the reader has no token, and so cannot list keys. */
+  readonly isPublic?: boolean
   readonly jsonParameters?: JsonParameters
 }
 
@@ -21,21 +24,23 @@ export function jsonParametersOf(url: string): JsonParameters {
   throw new Refusal("InvalidRequest", `json-parameters must be "content" or "string"; got ${quote(style)}.`)
 }
 
-/** Keeps the last OpenAPI document. */
+/** Keeps the last OpenAPI document of each description. */
 export class DocumentCache {
-  #last: { readonly api: Api; readonly options: DocumentOptions; readonly text: string } | undefined
+  readonly #last = new WeakMap<Api, { readonly options: DocumentOptions; readonly text: string }>()
 
   textOf(api: Api, options: DocumentOptions): string {
-    if (this.#last?.api !== api || !isDeepStrictEqual(this.#last.options, options))
-      this.#last = { api, options, text: stringifyJson(documentOf(api, options), 2) }
-    return this.#last.text
+    const last = this.#last.get(api)
+    if (last !== undefined && isDeepStrictEqual(last.options, options)) return last.text
+    const text = stringifyJson(documentOf(api, options), 2)
+    this.#last.set(api, { options, text })
+    return text
   }
 }
 
 /** Returns the OpenAPI 3.1 document of a project. */
 export function documentOf(
   api: Api,
-  { basePath, isOpen, jsonParameters = "content" }: DocumentOptions,
+  { basePath, isOpen, isPublic, jsonParameters = "content" }: DocumentOptions,
 ): Json {
   const schemas = new Schemas(COMMON_COMPONENTS.schemas)
   const names = new Names(api.classes.map(({ name }) => name))
@@ -47,7 +52,7 @@ export function documentOf(
     const path = pathOfClass(actorClass.name, api)
     for (const method of actorClass.methods.filter(isForCallers))
       paths[`/actors/${path}/{key}/${encodeURIComponent(method.name)}`] = callOperationsOf(method, scope)
-    paths[`/actors/${path}`] = { get: keysOperationOf(scope) }
+    if (isPublic !== true) paths[`/actors/${path}`] = { get: keysOperationOf(scope) }
     if (actorClass.messaging) paths[`/events/${path}`] = { get: eventsOperationOf(scope) }
   }
   Object.assign(paths, runs?.paths())
@@ -70,7 +75,9 @@ export function documentOf(
 }
 
 /** A name in `allow` with a colon stands for an actor class. No HTTP caller can have such a name. */
-function isForCallers({ allow }: ApiMethod): boolean {
+function isForCallers(method: ApiMethod): boolean {
+  const { allow } = method
+  if (uncheckedParameterOf(method) !== undefined) return false
   return allow === undefined || allow.some((name) => !name.includes(":"))
 }
 

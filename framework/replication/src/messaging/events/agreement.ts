@@ -78,7 +78,12 @@ export function refusalErrorOf(
   const refusals = replies.filter(({ _tag }) => _tag === "Forbidden" || _tag === "UnknownClass")
   const refusal = agreedOf(refusals, quorum, (reply) => ("detail" in reply ? reply.detail : undefined))
   if (refusal === undefined) return undefined
-  if (refusal._tag === "Forbidden") return new Forbidden(`the events of ${type}`, refusal.detail)
+  if (refusal._tag === "Forbidden")
+    return new Forbidden(
+      `the events of ${type}`,
+      refusal.detail,
+      "; subscribe as a caller that the class allows",
+    )
   return new InvalidArgument(
     type,
     "the group's replicas host no class of this name with `messaging: true`, so there are no events to read",

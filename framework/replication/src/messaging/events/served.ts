@@ -1,4 +1,4 @@
-import { type ActorDefinition, type CallerIdentityMode, keyListingDenialReason } from "@lockstep/actor"
+import { type ActorDefinition, type CallerIdentityMode, eventsDenialReason } from "@lockstep/actor"
 import {
   callerNameOfClientId,
   type ClientId,
@@ -79,7 +79,7 @@ export function refusalOf(
   if (isOutdatedClient(client)) return { _tag: "Forbidden", detail: OUTDATED_CLIENT }
   const definition = definitions.get(type)
   if (definition?.messaging !== true) return { _tag: "UnknownClass" }
-  const detail = keyListingDenialReason(definition, client, callers)
+  const detail = eventsDenialReason(definition, client, callers)
   return detail === undefined ? undefined : { _tag: "Forbidden", detail }
 }
 

@@ -36,7 +36,8 @@ export function argumentSchemaOf(standard: StandardSchema, values: ValueClasses 
 /** Describes the input of a `returns` schema, which is the result as replicas send it. */
 export function resultSchemaOf(standard: StandardSchema, values: ValueClasses = NO_VALUES): JsonSchema {
   const walk = new SchemaWalk("result", values)
-  return walk.finish(convert(standard, walk))
+  const schema = walk.finish(convert(standard, walk))
+  return walk.isIncomplete ? { ...schema, "x-incomplete": true } : schema
 }
 
 /** Describes a type that the compiler has recorded in decorator metadata. */
@@ -55,7 +56,7 @@ function convert(standard: StandardSchema, walk: SchemaWalk): JsonSchema {
     return fromOtherLibrary(standard, walk)
   } catch {
     // The library's internals differ from the known ones, or its converter refuses the schema.
-    walk.needsWholeSchema = true
+    walk.needsWholeSchema = walk.isIncomplete = true
     return forms.ANY
   }
 }
@@ -80,7 +81,9 @@ function fromOtherLibrary({ "~standard": standard }: StandardSchema, walk: Schem
   const { jsonSchema }: ZodSchema["~standard"] = standard as object // the field is optional
   const text = JSON.stringify(jsonSchema?.input({ target: "draft-2020-12" }) ?? {})
   // References are relative to a root that the description does not keep.
-  if (text.includes('"$ref":')) return forms.ANY
+  const hasReferences = text.includes('"$ref":')
+  walk.isIncomplete = hasReferences || jsonSchema === undefined
+  if (hasReferences) return forms.ANY
   const { $schema: _, $id: __, ...schema }: JsonSchema = JSON.parse(text)
   return probe instanceof Promise || probe.issues !== undefined ? schema : forms.optional(schema)
 }

@@ -115,7 +115,9 @@ function wrapperOf(node: ValibotNode, walk: SchemaWalk): JsonSchema | undefined 
     case "lazy":
       walk.needsWholeSchema = true // replicas otherwise skip a lazy schema
       // A getter that takes the input chooses a schema for each value.
-      return node.getter.length > 0 || node.async === true ? forms.ANY : of(node.getter(undefined))
+      if (node.getter.length === 0 && node.async !== true) return of(node.getter(undefined))
+      walk.isIncomplete = true
+      return forms.ANY
     default:
       return undefined
   }

@@ -7,6 +7,8 @@ export class SchemaWalk {
   /** Whether replicas check a value fully only if they run the whole schema, as they must for a transform. */
   needsWholeSchema = false
   isAsynchronous = false
+  /** Whether the JSON Schema admits any value in place of a part that could not be converted. */
+  isIncomplete = false
   /** The default for an object's undeclared fields. */
   others: "closed" | "open"
   readonly values: ValueClasses
@@ -31,7 +33,7 @@ export class SchemaWalk {
       return { $ref: `#/$defs/${name}` }
     }
     if (this.#open.size > DEPTH_MAX || ++this.#nodes > NODES_MAX) {
-      this.needsWholeSchema = true // the rest may transform
+      this.needsWholeSchema = this.isIncomplete = true // the rest may transform
       return ANY
     }
     this.#open.set(node, undefined)

@@ -61,7 +61,7 @@ export function fromZod(schema: ZodSchema, walk: SchemaWalk): JsonSchema {
       if (check === "overwrite") walk.noteTransform()
       walk.noteCallback(fn)
     }
-    // Replicas otherwise skip a Buffer's checks, and the union that contains it.
+    // Replicas otherwise skip the check for a Buffer, and a whole union that contains it.
     if (schema._zod.bag.Class === Buffer) walk.needsWholeSchema = true
     const converted =
       containerOf(schema, walk) ??
