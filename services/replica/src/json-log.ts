@@ -25,7 +25,8 @@ export class JsonLog {
       if (this.#dropped++ === 0) this.#stream.once("drain", () => this.#reportDropped())
       return
     }
-    this.#stream.write(`${printableLines(JSON.stringify({ time: new Date().toISOString(), ...event }))}\n`)
+    const line = JSON.stringify({ time: new Date().toISOString(), ...event }, withoutBigints)
+    this.#stream.write(`${printableLines(line)}\n`)
   }
 
   /** Resolves when all buffered output has been written, or after `timeoutMs`. */
@@ -44,4 +45,9 @@ export class JsonLog {
     this.#dropped = 0
     this.write({ event: "lines-lost", lines })
   }
+}
+
+/** An overwritten value may hold a bigint, which `JSON.stringify` refuses. */
+function withoutBigints(_: string, value: unknown): unknown {
+  return typeof value === "bigint" ? String(value) : value
 }

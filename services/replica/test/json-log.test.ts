@@ -34,6 +34,12 @@ describe("JsonLog", () => {
     expect(reader.lines.at(-1)).toMatchObject({ event: "lines-lost", lines: 3000 - told })
   })
 
+  it("writes a bigint as text", () => {
+    const reader = new Reader()
+    new JsonLog(reader).write({ event: "overwritten", value: { cents: 5n } })
+    expect(reader.lines).toMatchObject([{ value: { cents: "5" } }])
+  })
+
   it("stops waiting for a stalled reader at the flush timeout", async () => {
     const reader = new Reader()
     const log = new JsonLog(reader)
