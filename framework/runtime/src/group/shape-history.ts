@@ -6,11 +6,13 @@ import {
   checkRowVersion,
   classVersionsOf,
   OUTBOX_CLASS,
+  WrongBuild,
 } from "@lockstep/actor"
-import { type ReplicaId } from "@lockstep/core"
+import { type Build, type Digest, repeatsBuild, type ReplicaId } from "@lockstep/core"
 import {
   type AcceptedRisk,
   type Connection,
+  type Environment,
   type GroupDescriptor,
   REPLACING_LOG_PREFIX,
 } from "@lockstep/nats"
@@ -35,6 +37,7 @@ import {
 import { replaceFileAtomically } from "../storage/synced.ts"
 import { runAtOnce } from "../timing/time-slicer.ts"
 import { createPrivateFolder } from "../storage/private-files.ts"
+import { isReplicationMode } from "../classes/hosting.ts"
 
 /** A replica that is about to start in a group. */
 export interface StartingReplica {
@@ -42,6 +45,8 @@ export interface StartingReplica {
   readonly group: GroupDescriptor
   readonly replica: ReplicaId
   readonly definitions: ReadonlyMap<string, ActorDefinition>
+  readonly build: Build
+  readonly environment: Environment
   readonly options: {
     readonly actors: ReadonlyArray<ActorClass>
     /** The classes of all groups. */
@@ -58,6 +63,8 @@ interface History {
   readonly hosted: ReadonlyArray<string>
   /** The classes that have left the group, and have not returned. Their rows may remain. */
   readonly removed: ReadonlyArray<string>
+  /** With erasure-coded checkpoints, the `code` of the build that has run under each set of class versions. */
+  readonly codes?: Readonly<Record<string, Digest>> | undefined
 }
 
 /** The partitions of a replica that has opened them, and has not yet read its log or heard from a peer. */
@@ -78,6 +85,7 @@ const PEER_TIMEOUT_MS = 1000
 export class ClassShapeHistory {
   readonly #replica: StartingReplica
   #shapes: History["shapes"]
+  readonly #codes: History["codes"]
   /** The classes of this build, including the outbox. */
   readonly #hosted: ReadonlyArray<string>
   /** The classes that the last build had, and this build lacks. */
@@ -92,6 +100,7 @@ export class ClassShapeHistory {
   private constructor(replica: StartingReplica, histories: ReadonlyArray<History>) {
     this.#replica = replica
     this.#shapes = histories.flatMap(({ shapes }) => shapes)
+    this.#codes = checkedCodesOf(replica, histories[0]?.codes)
     this.#hosted = [...classVersionsOf(replica.definitions).keys()]
     const leaving = this.#notHosted(histories.flatMap(({ hosted }) => hosted))
     this.#arriving = [...replica.definitions.values()].filter(({ type }) =>
@@ -151,7 +160,7 @@ export class ClassShapeHistory {
       if (!this.#shapes.some((shape) => shape.type === type))
         crdtStateAdapterOf(definition)?.checkStored?.(definition, documentsOf(type, statuses))
     const shapes = withoutRepeats([...this.#shapes, ...Array.from(definitions.values(), classShapeOf)])
-    const history: History = { shapes, hosted: this.#hosted, removed: this.removed }
+    const history: History = { shapes, hosted: this.#hosted, removed: this.removed, codes: this.#codes }
     const text = `${JSON.stringify({ format: FORMAT, logId: group.logIds[0], ...history })}\n`
     const file = fileOf(this.#replica)
     if (file !== undefined && !(existsSync(file) && readFileSync(file, "utf8") === text)) {
@@ -201,6 +210,31 @@ export class ClassShapeHistory {
   #notHosted(types: ReadonlyArray<string>): ReadonlyArray<string> {
     return [...new Set(types)].filter((type) => !this.#hosted.includes(type))
   }
+}
+
+/**
+ * Adds the build of a replica with erasure-coded checkpoints to the recorded ones. In production, throws WrongBuild if
+ * other code has run under the same class versions. Such a group's log names no builds, so this code would execute the old
+ * entries again. The protocol itself keeps other class versions waiting for `upgradeSchema()`.
+ */
+function checkedCodesOf(
+  { definitions, build, environment, group }: StartingReplica,
+  codes: History["codes"],
+): History["codes"] {
+  const [first] = definitions.values()
+  if (first === undefined || !isReplicationMode(first.mode) || first.mode.storage !== "shards")
+    return undefined
+  const versions = [...build.classes].map(([type, { version }]) => `${type}@${version}`).join(" ")
+  const code = codes?.[versions] ?? build.code
+  if (environment === "development" || code === build.code || repeatsBuild(build, { ...build, code }))
+    return { ...codes, [versions]: build.code }
+  throw new WrongBuild(
+    first.type,
+    {
+      sentence: `group ${group.group} has erasure-coded checkpoints, and has run other code, packages or variables under the same class versions. This build would execute old log entries again, and could change their results`,
+    },
+    "start the previous build. To deploy this one, raise the version of a class, and call upgradeSchema() first (docs/reference/rules/builds.md#choosing-the-cutover-yourself)",
+  )
 }
 
 function* documentsOf(type: string, partitions: ReadonlyArray<ReplicaStatus>): Iterable<Uint8Array> {
@@ -253,11 +287,12 @@ async function fetchPeerHistories(asking: StartingReplica): Promise<ReadonlyArra
  */
 function decode(bytes: Uint8Array, { group }: StartingReplica): History | undefined {
   try {
-    const { format, logId, shapes, hosted, removed }: Record<string, unknown> = JSON.parse(
+    const { format, logId, shapes, hosted, removed, codes }: Record<string, unknown> = JSON.parse(
       Buffer.from(bytes).toString(),
     )
     if (format !== FORMAT || logId !== group.logIds[0] || !isClassShapeArray(shapes)) return undefined
-    return { shapes, hosted: namesIn(hosted), removed: namesIn(removed) }
+    const known = codes as History["codes"] // a wrong value differs from every build
+    return { shapes, hosted: namesIn(hosted), removed: namesIn(removed), codes: known }
   } catch {
     return undefined
   }
