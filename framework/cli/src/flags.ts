@@ -30,13 +30,19 @@ export function wholeNumberFlag(name: string, description: string, defaultValue:
 export const addressFlags = {
   manifest: optionalFlag(
     "manifest",
-    "Path of the deployment manifest (default: a running lockstep dev, or else lockstep.yaml, unless a caller's key is used)",
+    "Path of the deployment manifest (default: a running lockstep dev, or else lockstep.yaml, unless a caller's key is used, or data is changed where lockstep dev has run)",
   ).pipe(Flag.withAlias("f")),
   servers: optionalFlag("servers", "Connect to these URLs, separated by commas, instead of a manifest's"),
   group: optionalFlag("group", "With --servers: the project's default group (default: main)"),
   keyFile: optionalFlag("key-file", "With --servers: the key that lockstep keys made for you"),
   caFile: optionalFlag("ca-file", "With --servers: the certificate of the servers' CA"),
 }
+
+/** The manifest of a command that changes a deployment's data. `manifestToChange` reads it. */
+export const changedManifestFlag = optionalFlag(
+  "manifest",
+  "Path of the deployment manifest (default: lockstep.yaml, unless lockstep dev has run in the project)",
+).pipe(Flag.withAlias("f"))
 
 export const callerFlag = optionalFlag(
   "caller",

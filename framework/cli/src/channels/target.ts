@@ -37,7 +37,8 @@ export async function withTarget(
   options: TargetOptions,
   run: (target: Target) => Promise<void>,
 ): Promise<void> {
-  const address = resolveAddress({ manifest: options.manifest, servers: options.servers }, "operator")
+  const role = options.isChange === true ? "writer" : "operator"
+  const address = resolveAddress({ manifest: options.manifest, servers: options.servers }, role)
   if (options.isChange === true) announceTarget(address)
   const { connection: opened, names, managed } = await connectTo(address)
   await using connection = opened

@@ -47,7 +47,7 @@ const SHOWN_LENGTH_MAX = 200
 
 /** Runs `lockstep edit`. */
 export async function editActor(options: EditOptions): Promise<void> {
-  await using project = await LiveProject.open(options)
+  await using project = await LiveProject.open(options, "writer")
   announceTarget(project.address)
   const api = project.find(options.type)
   if (api === undefined)

@@ -32,7 +32,7 @@ export async function importActors(options: ImportOptions): Promise<void> {
       printable(`--type takes a column and its type, such as zip:text, but is ${quoted(untyped)}.`),
       `use one of the types ${[...NAMED_TYPES.keys()].join(", ")}; for the class, pass --class`,
     )
-  await using project = await LiveProject.open(options)
+  await using project = await LiveProject.open(options, "writer")
   announceTarget(project.address)
   using spool = new Spool()
   const check = new RowCheck(project, options, spool)

@@ -64,7 +64,7 @@ export class Snapshot implements AsyncDisposable {
 
   static async open(flags: SnapshotFlags): Promise<Snapshot> {
     if (flags.from === undefined) {
-      const project = await LiveProject.open(flags)
+      const project = await LiveProject.open(flags, "operator")
       return new Snapshot(project, project.classNames, flags)
     }
     if (flags.migrate)

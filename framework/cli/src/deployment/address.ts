@@ -3,7 +3,7 @@ import { relative } from "node:path"
 import { Failure } from "@lockstep/operator/text"
 import type { ConnectOptions } from "@lockstep/runtime"
 import { printStderr } from "../subcommand.ts"
-import { findRunningDevs, type RunningDev } from "./running-dev.ts"
+import { findRunningDevs, hasDevState, type RunningDev } from "./running-dev.ts"
 import { connectionOptionsOf } from "../keys/operator.ts"
 import { keyFilePathOf, type KeyHolder, type Manifest } from "../manifest/manifest.ts"
 import { readManifest } from "../manifest/read.ts"
@@ -34,9 +34,9 @@ export const DEFAULT_MANIFEST = "lockstep.yaml"
 /**
  * Returns the project that the flags select: `--servers`, `--manifest`, a `lockstep dev` that runs in the current
  * project, or `lockstep.yaml`, in this order. `role` is the key to use from a manifest if `--caller` names none.
- * Throws a `Failure`.
+ * A command that changes data with the operator's key passes `"writer"`. Throws a `Failure`.
  */
-export function resolveAddress(flags: AddressFlags, role: "operator" | "caller"): Address {
+export function resolveAddress(flags: AddressFlags, role: "operator" | "writer" | "caller"): Address {
   const { servers, keyFile, caFile, caller } = flags
   checkFlags(flags)
   const named = caller === undefined ? {} : { callerName: caller }
@@ -66,8 +66,15 @@ export function resolveAddress(flags: AddressFlags, role: "operator" | "caller")
       `no lockstep dev runs in this project, and there is no ${DEFAULT_MANIFEST}.`,
       "start lockstep dev, or pass --manifest or --servers",
     )
+  const isCaller = caller !== undefined || role === "caller"
+  // A command that was meant for a stopped `lockstep dev` must not reach a deployment, so it has to name it.
+  if (flags.manifest === undefined && (isCaller || (role === "writer" && hasDevState())))
+    fail(
+      "no lockstep dev runs in this project. Nothing was sent.",
+      `start lockstep dev, or pass --manifest ${DEFAULT_MANIFEST} to reach the deployed project`,
+    )
   const manifest = readManifest(flags.manifest ?? DEFAULT_MANIFEST)
-  const holder = caller === undefined && role === "operator" ? "operator" : callerOf(manifest, flags)
+  const holder = isCaller ? callerOf(manifest, flags) : "operator"
   return {
     options: { ...connectionOptionsOf(manifest, holder), group: manifest.group },
     manifest,
@@ -86,6 +93,16 @@ export function announceTarget({ choice }: Address): void {
 export function announceDeployment(manifestFile: string): void {
   if (manifestFile === DEFAULT_MANIFEST && findRunningDevs().length > 0)
     printStderr(`Using the deployment in ${manifestFile}, and not the running lockstep dev.`)
+}
+
+/** Returns the manifest of a command that changes a deployment's data, and never that of `lockstep dev`. Throws a `Failure`. */
+export function manifestToChange(named: string | undefined): string {
+  if (named === undefined && hasDevState())
+    fail(
+      "this command changes a deployment, but lockstep dev has run in this project. Nothing was sent.",
+      `pass --manifest ${DEFAULT_MANIFEST} to reach the deployed project`,
+    )
+  return named ?? DEFAULT_MANIFEST
 }
 
 function checkFlags({ manifest, servers, group, keyFile, caFile, caller }: AddressFlags): void {
@@ -124,15 +141,8 @@ function hasDeployment(): boolean {
   }
 }
 
-/** A command that was meant for a stopped `lockstep dev` must not reach a deployment, so it has to name it. */
-function callerOf({ callers, placeOf }: Manifest, { manifest, caller }: AddressFlags): KeyHolder {
+function callerOf({ callers, placeOf }: Manifest, { caller }: AddressFlags): KeyHolder {
   const name = caller ?? (callers.length === 1 ? callers[0] : undefined)
-  if (manifest === undefined)
-    throw new Failure(
-      "usage",
-      "no lockstep dev runs in this project. Nothing was sent.",
-      `start lockstep dev, or pass --manifest ${DEFAULT_MANIFEST} to reach the deployed project`,
-    )
   if (name !== undefined && callers.includes(name)) return `caller-${name}`
   const problem = name === undefined ? "this command needs the key of a caller" : `there is no caller ${name}`
   throw new Failure(

@@ -18,15 +18,29 @@ export interface RunningDev {
 }
 
 export const RUNNING_FILE = "running.json"
+/** The store of the nats-server, in a state folder. */
+export const LOG_FOLDER = "log"
 
 /**
  * Returns the `lockstep dev` commands that run in the project at `folder`, or else in the nearest project above
  * it. Each actors module of a project can have one.
  */
 export function findRunningDevs(folder = "."): ReadonlyArray<RunningDev> {
-  const [root, parent] = [resolve(folder, ".lockstep"), dirname(resolve(folder))]
-  const found = (existsSync(root) ? readdirSync(root) : []).flatMap((name) => read(join(root, name)) ?? [])
+  const parent = dirname(resolve(folder))
+  const found = stateFoldersIn(folder).flatMap((stateFolder) => read(stateFolder) ?? [])
   return found.length > 0 || parent === resolve(folder) ? found : findRunningDevs(parent)
+}
+
+/** Whether `lockstep dev` has run wherever `findRunningDevs` looks, even if it has stopped. */
+export function hasDevState(folder = "."): boolean {
+  const parent = dirname(resolve(folder))
+  const hasOwn = stateFoldersIn(folder).some((stateFolder) => existsSync(join(stateFolder, LOG_FOLDER)))
+  return hasOwn || (parent !== resolve(folder) && hasDevState(parent))
+}
+
+function stateFoldersIn(project: string): ReadonlyArray<string> {
+  const root = resolve(project, ".lockstep")
+  return existsSync(root) ? readdirSync(root).map((name) => join(root, name)) : []
 }
 
 function read(stateFolder: string): RunningDev | undefined {

@@ -20,7 +20,7 @@ import { DevReplicas } from "./replicas.ts"
 import { chooseDefaultGroup } from "./saved-state.ts"
 import { startDevTelemetry } from "./telemetry.ts"
 import { readProjectManifest } from "./project-manifest.ts"
-import { RUNNING_FILE, type RunningDev } from "../deployment/running-dev.ts"
+import { LOG_FOLDER, RUNNING_FILE, type RunningDev } from "../deployment/running-dev.ts"
 
 interface DevOptions {
   readonly file: string | undefined
@@ -69,7 +69,7 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
   if (options.fresh) folder.clear([...PORT_FLAGS, SECRET_FILE, CANDIDATE_BUNDLE_FILE])
   const group = chooseDefaultGroup(folder, manifest?.group)
   await using server = await startServer({
-    storeDir: folder.path("log"),
+    storeDir: folder.path(LOG_FOLDER),
     port: await ports.take("port"),
     config: serverConfigOf(group),
   })

@@ -1,7 +1,7 @@
 import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
-import { dryRunFlag, switchFlag, timeoutFlag } from "../flags.ts"
-import { manifestFlag, toCommandHandler } from "../subcommand.ts"
+import { changedManifestFlag, dryRunFlag, switchFlag, timeoutFlag } from "../flags.ts"
+import { toCommandHandler } from "../subcommand.ts"
 
 export const restoreCommand = Command.make(
   "restore",
@@ -12,7 +12,7 @@ export const restoreCommand = Command.make(
       ),
       Argument.optional,
     ),
-    manifest: manifestFlag,
+    manifest: changedManifestFlag,
     groups: Flag.String("group").pipe(
       Flag.withDescription("Restore only this group (repeatable; default: all groups)"),
       Flag.atLeast(0),
@@ -45,7 +45,13 @@ export const restoreCommand = Command.make(
   },
   toCommandHandler(async ({ file, timeout, ...flags }) => {
     const { restore } = await import("./restore.ts")
-    await restore({ ...flags, file: Option.getOrUndefined(file), timeoutMs: 1000 * timeout })
+    const { manifestToChange } = await import("../deployment/address.ts")
+    await restore({
+      ...flags,
+      manifest: manifestToChange(flags.manifest),
+      file: Option.getOrUndefined(file),
+      timeoutMs: 1000 * timeout,
+    })
   }),
 ).pipe(
   Command.withDescription(

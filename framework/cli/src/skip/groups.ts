@@ -23,7 +23,7 @@ export async function reachGroups(flags: {
   readonly servers: string | undefined
   readonly timeoutMs: number
 }): Promise<ReachedGroups> {
-  const address = resolveAddress({ manifest: flags.manifest, servers: flags.servers }, "operator")
+  const address = resolveAddress({ manifest: flags.manifest, servers: flags.servers }, "writer")
   announceTarget(address)
   if (address.manifest === undefined) return reachUnlisted(address)
   const project = await Deployment.readProject(flags.manifest ?? "lockstep.yaml")
