@@ -25,6 +25,6 @@ export function eventsDenialReason(
 }
 
 /** A list of only actors marks a handler as internal, and ranks no caller above another. */
-function listsCallers({ allow }: ActorMethod): boolean {
+export function listsCallers({ allow }: ActorMethod): boolean {
   return allow !== undefined && (allow.size === 0 || allow.values().some((name) => !name.includes(":")))
 }

@@ -112,11 +112,11 @@ describe("a class with a static `mode`", () => {
         return 0
       }
     }
-    // @ts-expect-error: it says its mode nowhere
-    @Replicated({ name: "test/Lost", version: 1 })
+    // @ts-expect-error the default mode is a state machine
+    @Replicated({ name: "test/Lost" })
     class Lost {
       @Query()
-      total(): number {
+      async total(): Promise<number> {
         return 0
       }
     }

@@ -15,7 +15,7 @@ import { z } from "zod"
 // (tsconfig.test.json).
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
-type Mode = Parameters<typeof Replicated>[0]["mode"]
+type Mode = NonNullable<Parameters<typeof Replicated>[0]["mode"]>
 
 describe("decorators", () => {
   const Change = Command({ args: [z.string()] })
