@@ -2,6 +2,7 @@ import nodeCrypto from "node:crypto"
 import { syncBuiltinESMExports } from "node:module"
 import os from "node:os"
 import timers from "node:timers"
+import { PromiseCounter } from "./promise-counter.ts"
 import { localiseStructuredClone, patchProperty, undoPatchesOfEarlierRealm } from "./realm.ts"
 import { superviseProcess } from "./async-scope.ts"
 import { suspendFakeClock, withoutFakeClock } from "./fake-clock.ts"
@@ -65,13 +66,9 @@ export const determinismGuard = {
     localiseStructuredClone()
   },
 
-  /** Whether guarded code is running now. Its log lines and spans are written outside the guard. */
-  get isGuarding(): boolean {
-    return running !== undefined
-  },
-
   enter(where: DescribeCommand, sources?: Ambient, rules?: ReadRules): void {
     restoreFakeClock ??= suspendFakeClock() // fakes would hide the wrappers
+    guardedPromises.watch()
     running = where
     if (ambient !== sources) ambient = sources
     if (readRules !== rules) readRules = rules
@@ -275,6 +272,9 @@ type DescribeCommand = () => string
 
 /** Returns the rules of the running command. Lazy, because few commands need them. */
 type ReadRules = () => { readonly guardsTemporal: boolean } | undefined
+
+/** Counts the promises of guarded code. Log lines and spans are written outside the guard. */
+export const guardedPromises: PromiseCounter = new PromiseCounter(() => running !== undefined)
 
 let installed = false
 let running: DescribeCommand | undefined

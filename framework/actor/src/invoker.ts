@@ -18,7 +18,7 @@ import { readArguments, needsContextArgument } from "./argument-bytes.ts"
 import type { ActorKeyAndArguments } from "./call.ts"
 import { CommandContext, commandIdentityOf, type CommandPosition } from "./context.ts"
 import { NO_ACTIONS } from "./action-context.ts"
-import { type Ambient, determinismGuard } from "./guard.ts"
+import { type Ambient, determinismGuard, guardedPromises } from "./guard.ts"
 import { argumentsOf } from "./idempotency.ts"
 import { outlet } from "./logger.ts"
 import { type Membrane, VIEW_ABORTED } from "./membrane.ts"
@@ -57,8 +57,8 @@ export class ActorMethodInvoker {
   /** The actions of the last run. */
   actions: ReadonlyArray<Action> = NO_ACTIONS
   /**
-   * Whether the last run must be undone whatever `onError` says: it has ended in an `undoingError`, or in a
-   * stack overflow, whose changes differ between replicas.
+   * Whether the last run must be undone whatever `onError` says: it has ended in an `undoingError`, has left a
+   * promise behind, or has overflowed the stack, whose changes differ between replicas.
    */
   mustUndo = false
   /** The pages for the tables of the actor whose call is running, and of its copies. */
@@ -98,12 +98,25 @@ export class ActorMethodInvoker {
     position: CommandPosition,
   ): void {
     const start = writer.length
+    const { created, chained } = guardedPromises
     this.mustUndo = false
     this.#call(writer, method, resident, args, position)
+    if (guardedPromises.created > created && method.definition.refusesPromises && !this.mustUndo) {
+      // Late code would change the actor at another point on each replica. Any promise can swallow a callee's refusal.
+      const isLate = guardedPromises.chained > chained && method.member.kind === "command"
+      if (isLate || position.transaction !== undefined) return this.#refusePromise(writer, start, method)
+    }
     const size = writer.length - start
     if (size <= RESULT_BYTES_MAX) return
     writer.truncate(start)
     writeResultTooLargeRefusal(writer, size)
+  }
+
+  #refusePromise(writer: ByteWriter, start: number, { member }: CalledMethod): void {
+    this.mustUndo = true
+    writer.truncate(start)
+    const detail = `${member.name} created a promise, but a ${member.kind} is synchronous: remove \`async\`, \`await\` and \`.then\` from it, its callbacks and its helpers`
+    writeRefusedOutcome(writer, "AsyncCommand", detail)
   }
 
   /** Like {@link run}, for an instance of `membrane`. Returns false if a view may be the cause of the outcome. */

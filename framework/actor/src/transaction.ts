@@ -1,5 +1,4 @@
 import { isDeepStrictEqual } from "node:util"
-import v8 from "node:v8" // Deno lacks the named export `promiseHooks`, which callers do not need
 import {
   ACTOR_KEY_LENGTH_MAX,
   ActorError,
@@ -128,9 +127,6 @@ class Transaction {
   /** The call whose method may call another actor now. */
   #running: Frame | undefined
   #failure: Failure | undefined
-  /** A promise would swallow a callee's refusal, and its code would go on after the transaction has committed. */
-  #hasPromise = false
-  readonly #onPromise = (): void => void (this.#hasPromise ||= determinismGuard.isGuarding)
 
   constructor(host: TransactionHost, position: CommandPosition) {
     this.#host = host
@@ -143,18 +139,12 @@ class Transaction {
     const [{ invoker }, position, start] = [this.#host, this.#position, writer.length]
     const frame = { target, key, caller: undefined, depth: 0, invoker }
     const draft = { target, key, actor, stored: undefined }
-    const stopWatching = target.definition.refusesPromises
-      ? v8.promiseHooks.onInit(this.#onPromise)
-      : undefined
     ownWork.isInTransaction = true
     try {
       this.actions = this.#invoke(writer, frame, draft, args, { ...position })
     } finally {
       ownWork.isInTransaction = false
-      stopWatching?.()
     }
-    if (this.#hasPromise && isSuccessOutcomeAtOffset(writer, start))
-      this.#failure ??= { outcome: encodeRefusedOutcome("AsyncCommand", PROMISE_CREATED) }
     const failure = this.#failure
     if (failure === undefined) return isSuccessOutcomeAtOffset(writer, start)
     invoker.discardInner()
@@ -434,7 +424,5 @@ function nameOf({ definition, key, member }: NestedCall): string {
 }
 
 const ABORTED = "the transaction has failed, and will change nothing"
-const PROMISE_CREATED =
-  "the transaction created a promise, as `forEach(async …)` does. context.call() is synchronous: use a plain loop, without `async` and `await`"
 const USE_MESSAGE = "Reach other actors with a message or a workflow"
 const HANDLE_USED_ELSEWHERE = "the result of context.call() can be used only by the method that has made it"

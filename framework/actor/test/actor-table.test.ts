@@ -163,7 +163,7 @@ describe.each(["guarded", "checked"] as const)("in %s mode, a command", (determi
     ["function", "ResultUnsupported", "the command was executed, but its result is a function"],
     ["instance", "ResultUnsupported", "the command was executed, but its result "],
     ["proxy", "ResultUnsupported", "the command was executed, but its result "],
-    ["promise", "AsyncCommand", "misbehave returned a promise: a command is synchronous"],
+    ["promise", "AsyncCommand", "misbehave created a promise, but a command is synchronous"],
     ["thenable", "AsyncCommand", "misbehave returned a promise: a command is synchronous"],
     ["clock", "Nondeterminism", 'bank/Account("alice").misbehave at 1 called process.uptime, which differs'],
     [
@@ -176,6 +176,7 @@ describe.each(["guarded", "checked"] as const)("in %s mode, a command", (determi
       _tag: "Refused",
       reason,
       detail: expect.stringContaining(said),
+      ...(how === "promise" && { isUndone: true }),
     })
     expect(stage.call(Account, "deposit", 0)).toEqual(returned(100))
   })
@@ -272,7 +273,7 @@ describe("an async command", () => {
       const Disguised = disguise(Later, "deposit")
       const stage = new Stage(determinism, Disguised)
       expect(detail(stage.call(Disguised, "deposit", 5), "AsyncCommand")).toContain(
-        "deposit returned a promise",
+        "deposit created a promise",
       )
       const { digest } = stage
       await new Promise((resolve) => setTimeout(resolve, 5))

@@ -315,6 +315,19 @@ describe.each(["guarded", "checked"] as const)("a transaction with determinism: 
     expect(balances("a", "b")).toEqual([100, 100])
   })
 
+  it("survives an asynchronous recursion without end", () => {
+    const dive = async (): Promise<unknown> => dive().catch(() => {})
+    expect(bank().run(() => void dive())).toEqual(refused("AsyncCommand", "created a promise"))
+  })
+
+  it("like any command, is undone if it leaves code behind that would write later", async () => {
+    const { call, balances } = bank()
+    call("a", "deposit", 1)
+    expect(call("a", "runAlone", late)).toEqual(refused("AsyncCommand", "runAlone created a promise"))
+    await Promise.resolve()
+    expect(balances("a")).toEqual([101])
+  })
+
   it("may log through a sink that creates promises", () => {
     const { paged, run } = bank()
     paged.stage.position = { observer: { log: () => void Promise.resolve() } as never }

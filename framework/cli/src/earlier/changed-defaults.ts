@@ -1,4 +1,5 @@
 import { type ActorDefinition, type ActorMethod, defineActor, listsCallers } from "@lockstep/actor"
+import type { ReplicationMode } from "@lockstep/replication"
 import type { GroupUpgrade } from "../upgrade/plan.ts"
 
 /**
@@ -37,8 +38,10 @@ const CHANGES: ReadonlyArray<{
     remedy: 'To fail the run and undo its steps, write onFailure: "fail"',
   },
   {
-    affects: ({ kind }, { mode }) =>
-      kind === "command" && mode.rules?.["replication"] === "synchronous" && mode.rules["inSyncMin"] === 2,
+    affects: ({ kind }, { mode }) => {
+      const { rules } = mode as ReplicationMode // the command line loads only hostable classes
+      return kind === "command" && rules["replication"] === "synchronous" && rules["inSyncMin"] === 2
+    },
     effect: "a write needs two replicas in sync, which is now the default",
     remedy: "To accept writes that only one disk has, write inSyncMin: 1",
   },
