@@ -22,11 +22,13 @@ export async function startServers(
 ): Promise<ReadonlyArray<StoredServer>> {
   const configFile = join(directory, "servers.conf")
   await writeFile(configFile, configuration(await readFile(PRODUCTION, "utf8"), replicas))
-  const users = [...replicas, "client", "controller"]
+  const users = [...replicas, "client", "controller", "route"]
   const passwords = users.map((user) => [`NATS_PASSWORD_${user.toUpperCase()}`, as(user).password])
   return Promise.all(
     network.ports.map(async ({ client: port, route }, i) => {
-      const routes = network.routes(i).map((url, to) => [`NATS_ROUTE_${to}`, url])
+      const routes = network
+        .routes(i)
+        .map((url, to) => [`NATS_ROUTE_${to}`, url.replace("://", `://route:${as("route").password}@`)])
       const env = {
         NATS_NAME: `n${i}`,
         NATS_HOST: "127.0.0.1",

@@ -60,7 +60,7 @@ export class Project implements AsyncDisposable {
     const log = { maxBytes: "64MiB", servers }
     const manifest = { actors: "actors.js", data: this.path("data"), log, replicas: REPLICAS.map(place) }
     this.changeManifest({ ...manifest, ...settings })
-    if (!existsSync(this.path("keys/replica-surge.key"))) await this.run("keys") // 0.0.2 lacks this key
+    if (!existsSync(this.path("keys/routes.password"))) await this.run("keys") // earlier releases lack it
     await this.run("render", "systemd")
     for (const file of globSync(this.path("deploy/*/server-n?.conf")))
       this.#adopt(spawn(findServerBinary(), ["-c", file], { cwd: this.folder, stdio: "ignore" }))

@@ -2,7 +2,7 @@ import { basename } from "node:path"
 import { findFreePorts, startServer } from "@lockstep/nats"
 import { generateMissingKeys } from "../src/keys/keys.ts"
 import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
-import { serverConfig } from "../src/keys/server-config.ts"
+import { routeLoginFiles, serverConfig } from "../src/keys/server-config.ts"
 import { caCertificatePath, type KeyHolder, keyFilePathOf } from "../src/manifest/manifest.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { Project } from "./program.ts"
@@ -48,6 +48,7 @@ export async function startClosed({
       )
       const paths = { store: project.path(server.name), ca: caCertificatePath(manifest), cert, key }
       project.write(`${server.name}.conf`, edit(serverConfig(manifest, server, paths)))
+      for (const login of routeLoginFiles(manifest, server)) project.write(login.path, login.text)
     }
   }
   render()

@@ -20,6 +20,7 @@ import {
   SURGE_HOLDER,
 } from "./permissions.ts"
 import { planTokenFiles, type TokenChanges, tokenStepsOf } from "./tokens.ts"
+import { planRoutePassword } from "./route-login.ts"
 
 /** Values of `--rotate` and `--retire`, as the user typed them. */
 interface KeyChanges extends TokenChanges {
@@ -104,6 +105,7 @@ export async function generateMissingKeys(
   const files = [
     ...planNkeyFiles(manifest, users, { rotate, retire }),
     ...(isCertified ? await planCertificates(manifest, rotate) : []),
+    ...planRoutePassword(manifest),
     ...planTokenFiles(manifest, changes),
     ...(await planGatewayCertificate(manifest)),
   ]

@@ -1,6 +1,12 @@
-import { isIP } from "node:net"
 import { isLoopback, type Manifest, type ManifestServer, natsServerUrlOf } from "../manifest/manifest.ts"
 import { natsAccountsOf } from "./permissions.ts"
+import {
+  needsRoutePassword,
+  routeLoginSettingsOf,
+  routeUrlsOf,
+  verifiesRouteCertificates,
+} from "./route-login.ts"
+import type { KeyFile } from "./files.ts"
 
 /** File paths on a NATS server's host. Without TLS only `store` is needed. */
 export interface ServerPaths {
@@ -11,8 +17,8 @@ export interface ServerPaths {
 }
 
 /**
- * Returns a nats-server configuration as JSON. It contains no secrets. Throws a `Failure` if a public key is
- * missing.
+ * Returns a nats-server configuration without secrets. It is JSON, unless it includes {@link routeLoginFiles} from its
+ * own folder. Throws a `Failure` if a public key is missing.
  */
 export function serverConfig(manifest: Manifest, server: ManifestServer, paths: ServerPaths): string {
   const { servers } = manifest.log
@@ -21,15 +27,15 @@ export function serverConfig(manifest: Manifest, server: ManifestServer, paths: 
   // advertise the host name that is in the server's certificate
   const address = (port: number): string =>
     natsServerUrlOf({ host: server.host, port }).replace("nats://", "")
-  // routes always require a certificate, but nats-server can verify the peer's identity only by DNS name
-  const areNamed = servers.every((one) => isIP(one.host) === 0)
   const cluster = {
     name: "lockstep",
     host,
     port: server.routePort,
     advertise: address(server.routePort),
-    routes: servers.map((one) => natsServerUrlOf({ host: one.host, port: one.routePort })),
-    tls: tls && { ...tls, verify_cert_and_check_known_urls: areNamed },
+    ...(needsRoutePassword(manifest)
+      ? { include: routeLoginNameOf(server) }
+      : { routes: routeUrlsOf(manifest) }),
+    tls: tls && { ...tls, verify_cert_and_check_known_urls: verifiesRouteCertificates(manifest) },
   }
   const config = {
     server_name: server.name,
@@ -44,5 +50,16 @@ export function serverConfig(manifest: Manifest, server: ManifestServer, paths: 
     write_timeout: "retry",
     ...natsAccountsOf(manifest),
   }
-  return `${JSON.stringify(config, undefined, 2)}\n`
+  return `${JSON.stringify(config, undefined, 2).replace('"include":', "include")}\n`
+}
+
+/** Returns the secret file with which a server logs in to the others, unless its certificate does that. */
+export function routeLoginFiles(manifest: Manifest, server: ManifestServer): ReadonlyArray<KeyFile> {
+  return needsRoutePassword(manifest)
+    ? [{ path: routeLoginNameOf(server), text: routeLoginSettingsOf(manifest) }]
+    : []
+}
+
+function routeLoginNameOf({ name }: ManifestServer): string {
+  return `server-${name}.password`
 }

@@ -1,7 +1,7 @@
 import { basename, join, resolve } from "node:path/posix" // the hosts run Linux
 import { RELEASE_PATHS } from "../bundle/release.ts"
 import { isSecretFile } from "../keys/login.ts"
-import { serverConfig } from "../keys/server-config.ts"
+import { routeLoginFiles, serverConfig } from "../keys/server-config.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import { type GatewayManifest, listenAddressOf } from "../manifest/gateway.ts"
 import type { Manifest, ManifestReplica, ManifestServer } from "../manifest/manifest.ts"
@@ -58,7 +58,7 @@ export function serverUnit(manifest: Manifest, server: ManifestServer, { root, o
     path: `${name}.conf`,
     text: serverConfig(manifest, server, { store: data, ...tlsPaths(server, folder) }),
   }
-  const files = [config, ...serverCertificateFiles(manifest, server)]
+  const files = [config, ...routeLoginFiles(manifest, server), ...serverCertificateFiles(manifest, server)]
   return unit(manifest, { name, user: USERS.server, folder, data, files }, [
     `ExecStart=${command("nats-server", "-c", join(folder, config.path))}`,
     `ExecReload=${command("sh", "-c", "kill -HUP $MAINPID")}`, // a minimal system has only the shell's kill

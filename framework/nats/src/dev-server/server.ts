@@ -1,4 +1,5 @@
 import { type ChildProcess, spawn, spawnSync } from "node:child_process"
+import { randomBytes } from "node:crypto"
 import { existsSync, readdirSync, rmSync } from "node:fs"
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises"
 import { tmpdir } from "node:os"
@@ -150,26 +151,28 @@ export interface Cluster extends AsyncDisposable {
 
 /**
  * Starts a NATS cluster on loopback with `nodes` servers (default: 3). A custom `configFile` reads the node
- * addresses from environment variables, as infra/nats/production.conf does.
+ * addresses and the routes' password from environment variables, as infra/nats/production.conf does.
  */
 export async function startCluster(
   options: ServerOptions & { readonly nodes?: number } = {},
 ): Promise<Cluster> {
   const ports = await findFreePorts(options.nodes ?? 3)
-  const routes = ports.map((port) => `nats://127.0.0.1:${port}`)
+  const password = `p${randomBytes(16).toString("hex")}` // a configuration reads a leading digit as a number
+  const routes = ports.map((port) => `nats://route:${password}@127.0.0.1:${port}`)
   const list = routes.map((route) => JSON.stringify(route)).join(", ")
   const servers = await Promise.all(
     ports.map((port, node) =>
       startServer({
         ...options,
         ...(options.configFile === undefined && {
-          config: `server_name: n${node}\ncluster { name: ${DEVELOPMENT_SERVER_NAME}, host: "127.0.0.1", port: ${port}, routes: [${list}] }\n${options.config ?? ""}`,
+          config: `server_name: n${node}\ncluster { name: ${DEVELOPMENT_SERVER_NAME}, host: "127.0.0.1", port: ${port}, authorization { user: route, password: ${password}, timeout: 5 }, routes: [${list}] }\n${options.config ?? ""}`,
         }),
         env: {
           NATS_NAME: `n${node}`,
           NATS_HOST: "127.0.0.1",
           NATS_CLUSTER_HOST: "127.0.0.1",
           NATS_CLUSTER_PORT: String(port),
+          NATS_PASSWORD_ROUTE: password,
           ...Object.fromEntries(routes.map((route, i) => [`NATS_ROUTE_${i}`, route])),
           ...options.env,
         },

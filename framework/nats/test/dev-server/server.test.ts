@@ -1,10 +1,13 @@
+import { once } from "node:events"
 import { readFileSync, statfsSync } from "node:fs"
+import { createConnection } from "node:net"
 import { tmpdir } from "node:os"
 import { jetstreamManager } from "@nats-io/jetstream"
 import { connect } from "@nats-io/transport-node"
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest"
 import {
   type Cluster,
+  findFreePorts,
   findServerBinary,
   LogUnavailable,
   NatsServerMissing,
@@ -133,6 +136,24 @@ describe("the production configuration", () => {
     cluster = await startCluster({ configFile: new URL("production.conf", infra).pathname, env: passwords })
   })
   afterAll(() => cluster.stop())
+
+  it("asks every server that connects to its route port for a login", async () => {
+    const [port = 0] = await findFreePorts(1)
+    const routes = Object.fromEntries([0, 1, 2].map((i) => [`NATS_ROUTE_${i}`, `nats://127.0.0.1:${port}`]))
+    const place = { NATS_NAME: "n0", NATS_HOST: "127.0.0.1", NATS_CLUSTER_HOST: "127.0.0.1" }
+    const env = {
+      ...passwords,
+      ...routes,
+      ...place,
+      NATS_CLUSTER_PORT: String(port),
+      NATS_PASSWORD_ROUTE: "route",
+    }
+    await using _ = await startServer({ configFile: new URL("production.conf", infra).pathname, env })
+    const socket = createConnection(port, "127.0.0.1")
+    const [greeting] = await once(socket, "data")
+    socket.destroy()
+    expect(String(greeting)).toContain('"auth_required":true')
+  })
 
   it("lets a replica publish only its own votes", async () => {
     const [first = ""] = cluster.urls
