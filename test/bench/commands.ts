@@ -22,18 +22,19 @@ const SIZES: Record<string, (share: number) => unknown> = {
     })),
   }),
   "Map of 1,000": () => new Map(Array.from({ length: 1000 }, (_, i) => [`account ${i}`, i])),
+  "1,000 records": () => Array.from({ length: 1000 }, (_, i) => ({ id: i, name: `account ${i}`, cents: 0 })),
   "1 MB actor": (share) => Array.from({ length: 10_000 * share }, (_, i) => String(i).padEnd(100)),
 }
 const VARIANTS = {
-  plain: {},
+  keep: { onError: "keep" },
+  rollback: {},
   validated: { isValidated: true },
-  rollback: { onError: "rollback" },
-  "1 % fail": { onError: "rollback", failEvery: 100 },
+  "1 % fail": { failEvery: 100 },
 } satisfies Record<string, Variant>
 
 interface Variant {
   readonly isValidated?: boolean
-  readonly onError?: "rollback"
+  readonly onError?: "keep"
   readonly failEvery?: number
 }
 
@@ -45,7 +46,7 @@ export async function measureCommands(scale: Scale): Promise<Table> {
   const [rounds, forMs] = scale === "quick" ? [1, 1] : [5, 500]
   const engines = [
     ["state machine", stateMachineOf, 64],
-    ["state machine, unchecked (rules 4)", (actorClass: ActorClass) => stateMachineOf(actorClass, 4), 64],
+    ["state machine, rules 5", (actorClass: ActorClass) => stateMachineOf(actorClass, 5), 64],
     ["primary, single calls", primaryOf, 1],
     ["primary, batches of 64", primaryOf, 64],
   ] as const
@@ -92,14 +93,16 @@ function timerOf(engine: Engine, { failEvery }: Variant, batchSize: number): (fo
 }
 
 function classOf({ isValidated, onError }: Variant, initial: unknown): ActorClass {
-  @Replicated({ name: "Counter", version: 1, mode: MODES["state machine"], onError: onError ?? "keep" })
+  @Replicated({ name: "Counter", mode: MODES["state machine"], ...(onError && { onError }) })
   class Counter {
     value = 0
-    notes = Array.isArray(initial) ? [...initial] : structuredClone(initial)
+    notes = structuredClone(initial)
 
     @Command({ args: isValidated === true ? [z.object({ amount: z.int().nonnegative() })] : undefined })
     add({ amount }: { amount: number }): number {
       this.value += amount
+      const record = Array.isArray(this.notes) && this.notes[this.value % this.notes.length]
+      if (typeof record === "object") record.cents += amount
       if (amount === 0) throw new ActorError("Nothing")
       return this.value
     }

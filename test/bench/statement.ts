@@ -31,7 +31,7 @@ export function statementOf(modeName: string | undefined): ActorClass<Statement>
       ? primaryBackup({ replication: "synchronous" })
       : stateMachine({ faults: 1, faultModel: "byzantine" })
 
-  @Replicated({ name: "bench/Statement", version: 1, mode, onError: "rollback" })
+  @Replicated({ name: "bench/Statement", version: 1, mode })
   class Account implements Statement {
     readonly lines = new Table<number, Line>()
 

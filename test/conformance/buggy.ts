@@ -68,7 +68,7 @@ export function buggyIn(mode: ReplicationMode, mistake: Mistake, version: number
   const inOrder = mode.state === undefined && { version, migrations, messaging: true }
   const IfVoted = mode.traits.executes === "all" ? Workflow() : () => undefined
 
-  @Replicated({ name: `Buggy-${mistake}`, version: 1, mode, onError: "rollback", ...inOrder })
+  @Replicated({ name: `Buggy-${mistake}`, version: 1, mode, ...inOrder })
   class Buggy {
     count = 0
     isOld = false

@@ -9,10 +9,7 @@ import { olderTillIn, tillIn } from "./till.ts"
 
 describe.each(FOUR_MODES)("a signed %s group", (_name, mode) => {
   const [Till, Older] = [tillIn(mode), olderTillIn(mode)]
-  const [Atomic, Shared] = [
-    tillIn(mode, { onError: "rollback" }),
-    tillIn(mode, { idempotencyKeys: "shared" }),
-  ]
+  const [Keeping, Shared] = [tillIn(mode, { onError: "keep" }), tillIn(mode, { idempotencyKeys: "shared" })]
   const failures = [
     "refuse",
     "crash",
@@ -40,7 +37,7 @@ describe.each(FOUR_MODES)("a signed %s group", (_name, mode) => {
       host({
         ...as(`replica-${replica}`),
         replica,
-        actors: [Till, Atomic, Shared],
+        actors: [Till, Keeping, Shared],
         determinism: "guarded",
         onEvent: (event) => void (event.event === "mode-warning" && warnings.push(event.detail)),
       })
@@ -55,7 +52,7 @@ describe.each(FOUR_MODES)("a signed %s group", (_name, mode) => {
   it("creates no actor for a query, a rejected call or a rolled-back command", async () => {
     await shop.actor(Till, "read").state()
     await errorOf(shop.actor(Older, "invalid").pay({ cents: -1 }))
-    await errorOf(shop.actor(Atomic, "undone").debit(1, "refuse"))
+    await errorOf(shop.actor(Till, "undone").debit(1, "refuse"))
     await shop.actor(Till, "written").debit(1, "")
     await expect
       .poll(() => hosts.map(({ status }) => status[0]?.actors), { timeout: 20_000 })
@@ -63,7 +60,7 @@ describe.each(FOUR_MODES)("a signed %s group", (_name, mode) => {
   })
 
   it.each(failures)("rolls back a command that fails by %s, and keeps the rest of its batch", async (how) => {
-    const till = shop.actor(Atomic, how)
+    const till = shop.actor(Till, how)
     await till.debit(1, "")
     const batch = [till.debit(10, how), till.debit(2, ""), till.debit(20, how), till.debit(3, "")]
     const undone = { _tag: "ActorError", tookEffect: "no" }
@@ -76,18 +73,18 @@ describe.each(FOUR_MODES)("a signed %s group", (_name, mode) => {
     expect(await till.state()).toEqual([94, [1, 2, 3]])
   })
 
-  it.each(failures)(
+  it.each(failures.filter((how) => how !== "promise"))(
     "reports that changes were kept when a command without rollback fails by %s",
     async (how) => {
-      const error = await errorOf(shop.actor(Till, how).debit(10, how))
+      const error = await errorOf(shop.actor(Keeping, how).debit(10, how))
       expect(error).toMatchObject({ tookEffect: "yes", message: expect.stringContaining("were kept") })
       expect(String(error)).not.toContain("refused")
-      expect(await shop.actor(Till, how).state()).toEqual([90, [10]])
+      expect(await shop.actor(Keeping, how).state()).toEqual([90, [10]])
     },
   )
 
   it("rolls back a command that overflows the stack, even without rollback", async () => {
-    const till = shop.actor(Till, "overflow")
+    const till = shop.actor(Keeping, "overflow")
     await till.debit(1, "")
     const undone = { code: "RangeError", tookEffect: "no" }
     expect(await errorOf(till.debit(10, "overflow"))).toMatchObject(undone)

@@ -18,7 +18,7 @@ import { HostGroup } from "../groups/hosts.ts"
 import { FOUR_MODES } from "./modes.ts"
 
 function profileIn(mode: ReplicationMode, options: { messaging?: true; expiresAfter?: "1 hour" } = {}) {
-  @Replicated({ name: "Profile", version: 1, mode, onError: "rollback", ...options })
+  @Replicated({ name: "Profile", version: 1, mode, ...options })
   class Profile {
     name = ""
     visits = 0

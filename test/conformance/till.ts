@@ -18,7 +18,7 @@ const Refund = z
 /** The owner's version of the class. Each set of options gets its own class name. */
 export function tillIn(
   mode: ReplicationMode,
-  options: { onError?: "rollback"; idempotencyKeys?: "shared" } = {},
+  options: { onError?: "keep"; idempotencyKeys?: "shared" } = {},
 ) {
   @Replicated({ name: ["Till", ...Object.values(options)].join("-"), version: 1, mode, ...options })
   class Till {

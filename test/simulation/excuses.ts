@@ -150,7 +150,7 @@ export function excessiveExcuses({ totals }: Done, { limits, count }: Job): Read
     ...(limits.stuckCalls === true && STUCK_CALLS_BY_MODE[limits.mode ?? ""]),
     ...(limits.rateLimited === true && RATE_LIMITED),
     ...(limits.tables === true && limits.mode === "primary-backup" && DAMAGED_PAGES),
-    ...(limits.workload === "odd-data" && ODD_DATA),
+    ...(limits.workload?.startsWith("odd-data") === true && ODD_DATA),
   }
   return Object.entries(totals.excusedRuns)
     .filter(([excuse, runs]) => runs > Math.ceil((count * (ceilings[excuse] ?? 0)) / 100))

@@ -6,6 +6,7 @@ import { replays } from "./slices.ts"
 it.each([
   { from: 0, count: 60, limits: { mode: "values" } },
   { from: 0, count: 20, limits: { mode: "primary-backup", workload: "odd-data" } },
+  { from: 0, count: 20, limits: { mode: "primary-backup", workload: "odd-data-large" } },
 ])(
   "breaks no rule in worlds of $limits.mode whose commands store odd values",
   { timeout: 900_000 },

@@ -10,7 +10,7 @@ import { stateMachineMode } from "./mode.ts"
 const options = { version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }), values: [AMOUNT] }
 
 /** Holds odd data. The oracle never encodes it, so each result compares a replica with plain JavaScript. */
-@Replicated({ ...options, name: "simulation/Shelf", onError: "rollback" })
+@Replicated({ ...options, name: "simulation/Shelf" })
 class Shelf {
   changes = 0
   data: object = {}
@@ -35,10 +35,10 @@ class Shelf {
 }
 
 /**
- * Also stores what is not data. The oracle cannot know when that is salvaged, so no result shows it. The field `seen`
- * does, and replicas must agree on their states.
+ * Also stores what is not data. Execution rules 5 keep that in a large field, and the oracle cannot know when it is
+ * salvaged, so no result shows it. The field `seen` does, and replicas must agree on their states.
  */
-@Replicated({ ...options, name: "simulation/Cellar", messaging: true })
+@Replicated({ ...options, name: "simulation/Cellar", messaging: true, onError: "keep" })
 class Cellar extends Shelf {
   lines: Array<unknown> = []
   small: unknown = null
@@ -55,7 +55,7 @@ class Cellar extends Shelf {
     this.seen = digest(this.seen + typeof this.lines[0])
   }
 
-  /** Is kept if the field has been large since the last checkpoint. */
+  /** Under rules 5, this is kept if the field has been large since the last checkpoint. */
   @Command()
   shrink(): void {
     this.lines = [Math.abs]
@@ -81,6 +81,12 @@ class Cellar extends Shelf {
 
 @Replicated({ ...options, name: "simulation/Vault", messaging: true, onError: "rollback" })
 class Vault extends Cellar {}
+
+/** Is so large that its commands run on drafts. */
+@Replicated({ ...options, name: "simulation/Warehouse", messaging: true })
+class Warehouse extends Cellar {
+  ballast = Array.from({ length: 300 }, () => 0)
+}
 
 /** Runs under execution rules 4, which must refuse an argument in the wire form. */
 @Replicated({ name: "simulation/Attic", version: 1, mode: options.mode })
@@ -118,10 +124,15 @@ const TAGS = [
   { a: 2, b: 1 },
 ]
 const MISTAKES = ["bury", "look", "look", "shrink", "spoil", "isAtomic"]
-const WORKLOADS = [
+const WORKLOADS: ReadonlyArray<Workload> = [
   workloadOf("odd-data", Shelf, []),
-  workloadOf("not-data", Cellar, MISTAKES),
-  workloadOf("not-data-rollback", Vault, MISTAKES),
+  workloadOf("odd-data-large", Warehouse, []),
+  {
+    ...workloadOf("not-data", Warehouse, MISTAKES),
+    refusals: { spoil: "always", shrink: "always", bury: "always" },
+  },
+  { ...workloadOf("not-data-salvaged", Cellar, MISTAKES), semantics: 5 },
+  { ...workloadOf("not-data-salvaged-rollback", Vault, MISTAKES), semantics: 5 },
 ]
 
 const EARLIER_RULES: Workload = {
@@ -142,7 +153,7 @@ export const valuesMode: typeof stateMachineMode = {
     const ordinary = generateStateMachineScenario(seed, {
       purpose: "survive",
       workload,
-      oneBuild: workload !== "odd-data",
+      oneBuild: !workload.startsWith("odd-data"),
       ...limits,
     })
     // The oracle does not know the sizes of refusals, and so cannot tell which calls a full session postpones.
