@@ -178,7 +178,7 @@ describe.each(["guarded", "checked"] as const)("in %s mode, a command", (determi
       detail: expect.stringContaining(said),
       ...(how === "promise" && { isUndone: true }),
     })
-    expect(stage.call(Account, "deposit", 0)).toEqual(returned(100))
+    expect(stage.call(Account, "deposit", 0)).toEqual(returned(how === "promise" ? 0 : 100))
   })
 
   it("that throws an ActorError with a non-string code reports the code as a string", () => {

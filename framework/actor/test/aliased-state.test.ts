@@ -1,3 +1,4 @@
+import { EventEmitter } from "node:events"
 import { type ActorRowSource, Command, defineActor, Query, Replicated } from "@lockstep/actor"
 import { describe, expect, it } from "vitest"
 import { mode, Stage } from "./stage.ts"
@@ -61,14 +62,14 @@ describe("an actor that shares state with other code", () => {
     expect(play(0)).toEqual(play(1e9))
   })
 
-  it("detects a mutation by a callback that outlived a synchronous command", async () => {
-    const rate = async () => 2
+  it("detects a mutation by a callback that outlived a synchronous command", () => {
+    const rates = new EventEmitter()
     @Replicated({ name: "Basket", version: 1, mode })
     class Basket {
       total = 0
       @Command()
       addAll(prices: Array<number>): void {
-        for (const price of prices) void rate().then((each) => (this.total += price * each))
+        for (const price of prices) rates.once("rate", (each) => (this.total += price * each))
       }
       @Query()
       sum(): number {
@@ -80,7 +81,7 @@ describe("an actor that shares state with other code", () => {
     stage.call(Basket, "addAll", [1, 2])
     const revived = new Stage("checked", Basket)
     for (const row of stage.takeChanges(1)) revived.actors.restore(row)
-    await new Promise((resolve) => setTimeout(resolve, 5))
+    rates.emit("rate", 2)
     // A restored actor would return 0.
     expect(stage.call(Basket, "sum")).toMatchObject({
       reason: "Nondeterminism",

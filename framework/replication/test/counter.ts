@@ -46,7 +46,7 @@ export class LyingCounter extends Counter {
 }
 
 /** A second faulty build, which throws instead. */
-@Replicated({ name: "Counter", version: 1, mode: byzantine })
+@Replicated({ name: "Counter", version: 1, mode: byzantine, onError: "keep" })
 export class ThrowingCounter extends Counter {
   @Command()
   override add(amount: number): number {

@@ -11,15 +11,15 @@ export function carriesCalls(bank: Bank, it: Register): void {
     expect(balances).toEqual(keys.map((_, i) => BigInt(i)))
   })
 
-  it("returns a command's error to the caller, and keeps the changes made before the throw", async () => {
+  it("returns a command's error to the caller, and undoes the changes made before the throw", async () => {
     const wallet = bank.wallet("thrown")
     await wallet.deposit(5n)
     const overdrawn = await errorOf(wallet.withdraw(8n))
     expect(overdrawn).toBeInstanceOf(ActorError)
     expect(overdrawn).toMatchObject({ code: "Overdrawn", data: { missing: 3n } })
-    expect(await wallet.balance()).toBe(-3n)
+    expect(await wallet.balance()).toBe(5n)
     expect(await errorOf(wallet.fail())).toMatchObject({ code: "RangeError" })
-    expect(await wallet.balance()).toBe(-1n)
+    expect(await wallet.balance()).toBe(5n)
   })
 
   it("rejects arguments that cannot be encoded before sending them", async () => {

@@ -61,11 +61,11 @@ class Scripted {
   }
 }
 
-@Replicated({ name: "Agent", version: 1, mode, group: "near", messaging: true, onError: "rollback" })
+@Replicated({ name: "Agent", version: 1, mode, group: "near", messaging: true })
 export class Agent extends Scripted {}
 
 /** An agent in another group, which keeps the changes of a failed command. */
-@Replicated({ name: "Far", version: 1, mode, group: "far", messaging: true })
+@Replicated({ name: "Far", version: 1, mode, group: "far", messaging: true, onError: "keep" })
 export class Far extends Scripted {}
 
 @Replicated({ name: "Brief", version: 1, mode, group: "near", messaging: true, expiresAfter: "1 minute" })

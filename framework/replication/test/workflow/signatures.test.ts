@@ -137,11 +137,13 @@ describe("a callee's schema", () => {
     expect(across({}, { charge: [z.string()] })).toBe('{"cents":1}')
   })
 
-  it("fails a step that it refuses, and nothing is sent", () => {
+  it("suspends a run whose step it refuses, and nothing is sent", () => {
     const world = new FlowWorld({})
     deploy(world, { charge: [z.string()] })
     const id = world.call("go", "a", { cents: 1 }) as string
-    expect([world.status(id).error?.code, world.notes()]).toEqual(["InvalidArgument", []])
+    expect(world.status(id).state).toBe("suspended")
+    expect(JSON.stringify(world.status(id))).toContain("InvalidArgument")
+    expect(world.notes()).toEqual([])
   })
 })
 

@@ -22,7 +22,7 @@ class Shelf {
 
   @Query()
   look(how: string, context: ActorContext): unknown {
-    if (how === "writes") return this.items.push({ n: 0 })
+    if (how === "writes") return this.items.push(this.items.pop()!)
     if (how === "reads the clock") return Date.now() === context.now
     if (how === "draws a number") return Math.random() < 1
     if (how === "scans a large actor") return this.items.filter(({ n }) => n < 3).length
@@ -60,7 +60,7 @@ describe("an eventual read of a state machine", () => {
   })
 
   it.each([
-    ["writes", 30_001],
+    ["writes", 30_000],
     ["reads the clock", true],
     ["draws a number", true],
     ["scans a large actor", 3],
