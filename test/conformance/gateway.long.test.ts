@@ -1,9 +1,10 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { createGateway, type Gateway, serveGateway } from "@lockstep/gateway"
 import type { ReplicationMode } from "@lockstep/replication"
-import { ActorError, Command, HttpRequest, primaryBackup, Query, Replicated } from "lockstep"
+import { ActorError, Command, connect, HttpRequest, primaryBackup, Query, Replicated } from "lockstep"
 import { type Development, develop } from "lockstep/develop"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { z } from "zod"
 import { FOUR_MODES, guaranteesOf } from "./modes.ts"
 
 function counterOf(name: string, mode: ReplicationMode) {
@@ -33,6 +34,26 @@ function counterOf(name: string, mode: ReplicationMode) {
     @Command({ args: [HttpRequest.schema({ body: "bytes", headers: ["x-unit"] })] })
     measure(request: HttpRequest): string {
       return `${(this.value += request.text().length)} ${request.headers["x-unit"]}`
+    }
+
+    @Command({ args: [z.object({ amount: z.int(), atMs: z.number().default(() => Date.now()) })] })
+    book(booking: { amount: number; atMs: number }): number {
+      return (this.value += booking.amount)
+    }
+
+    @Query({ args: [z.number().refine((ms) => ms > Date.now())] })
+    future(ms: number): number {
+      return ms
+    }
+
+    @Query({ args: [z.number().refine(async () => false)] })
+    declared(ms: number): number {
+      return ms
+    }
+
+    @Query({ args: [z.number().refine(() => Promise.resolve(false))] })
+    undeclared(ms: number): number {
+      return ms
     }
 
     @Query()
@@ -108,6 +129,37 @@ describe.each(FOUR_MODES)("the gateway of a %s class", (name, mode) => {
     const { body } = await send(gateways[0], "GET", "/openapi.json")
     expect(JSON.stringify(body.paths[`${actors}/{key}/add`]).includes("IdempotencyKey")).toBe(hasKeys)
   })
+
+  it("runs a check that reads the clock, and refuses a call whose check cannot run", async () => {
+    const hasEventual = mode.traits.reads.includes("eventual")
+    const laterMs = Date.now() + 3_600_000
+    for (const headers of [{}, ...(hasEventual ? [{ "lockstep-reads": "eventual" }] : [])]) {
+      const paths = [`future?ms=${laterMs}`, "future?ms=1", "declared?ms=1", "undeclared?ms=1"]
+      const answers = paths.map((path) => send(gateways[0], "GET", `${actors}/once/${path}`, headers))
+      expect((await Promise.all(answers)).map(({ status }) => status)).toEqual([200, 400, 400, 400])
+    }
+  })
+
+  it.for(guaranteesOf(mode)["idempotency keys"] === true ? ["typed", "http"] : [])(
+    "recognises a typed client's command whose default is the time, if the first is %s",
+    async (first) => {
+      await using client = await connect({ servers: development.servers })
+      const counter = client.actor(counterOf(name, mode), first, { idempotencyKey: "k" })
+      const typed = () => counter.book({ amount: 5 } as never) // the schema fills in the time
+      const http = async () =>
+        (
+          await send(
+            gateways[0],
+            "POST",
+            `${actors}/${first}/book`,
+            { "idempotency-key": "k" },
+            '[{"amount":5}]',
+          )
+        ).body
+      for (const attempt of first === "typed" ? [typed, http, typed] : [http, typed, http])
+        expect(await attempt()).toBe(5)
+    },
+  )
 
   it("tells an exception from a refusal, whatever their names", async () => {
     const raise = async (code: string) =>

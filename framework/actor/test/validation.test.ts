@@ -4,6 +4,7 @@ import { Schema } from "effect"
 import * as v from "valibot"
 import { describe, expect, it } from "vitest"
 import { z } from "zod"
+import { Admission } from "../src/admission.ts"
 import { mode, returned, Stage, START_MS } from "./stage.ts"
 
 function echoOf(schema: StandardSchemaV1, determinism: Determinism = "guarded") {
@@ -16,6 +17,7 @@ function echoOf(schema: StandardSchemaV1, determinism: Determinism = "guarded") 
   }
   const stage = new Stage(determinism, Echo)
   return {
+    Echo,
     stage,
     send: (...args: Array<unknown>) => stage.call(Echo, "echo", ...args),
     warnings: schemaWarnings(defineActor(Echo)),
@@ -168,4 +170,18 @@ describe("replica-side validation", () => {
     )
     expect([send([1]), send(), send(undefined), shared]).toEqual([returned(2), returned(1), returned(1), []])
   })
+})
+
+it("a primary, too, skips the clock's checks for a timer that has become due", () => {
+  const definition = defineActor(echoOf(future.refine((ms) => ms > 0)).Echo)
+  const method = { definition, member: definition.members.get("echo") ?? expect.unreachable() }
+  const admission = new Admission({ callers: undefined, guardsSchemas: false, supportsKeys: true })
+  const sender = { group: "main", type: "Echo", key: "bob" }
+  const timer = { caller: "", message: { id: "m", sender, kind: "timer", missed: 0 } } as const
+  const reasons = [
+    admission.validate(method, [1], { caller: "c" }),
+    admission.validate(method, [1], timer),
+    admission.validate(method, [-1], timer),
+  ].map((refusal) => refusal?.reason)
+  expect(reasons).toEqual(["InvalidArgument", undefined, "InvalidArgument"])
 })

@@ -23,6 +23,7 @@ const TWO_MODES = `import { Command, primaryBackup, Replicated, stateMachine } f
 class Ledger { value = 0; add(n) { return (this.value += n) } }
 class Cart { items = 0; add(n) { return (this.items += n) } }
 function declare(one, name, mode) {
+  Reflect.defineMetadata("design:paramtypes", [Number], one.prototype, "add")
   Command()(one.prototype, "add", Object.getOwnPropertyDescriptor(one.prototype, "add"))
   Replicated({ name, version: 1, mode })(one)
   return one

@@ -31,6 +31,7 @@ class Card {
   async charge() { return (await fetch("${PROVIDER}/charge")).text() }
 }
 const mark = (decorator, { prototype }, name) => decorator(prototype, name, Object.getOwnPropertyDescriptor(prototype, name))
+for (const name of ["charge", "refund"]) Reflect.defineMetadata("design:paramtypes", [Number], Account.prototype, name)
 mark(Command(), Account, "charge")
 mark(Command({ allow: ["office"] }), Account, "refund")
 mark(Command({ args: [HttpRequest.schema({ body: "json" })] }), Account, "onHook")
