@@ -64,8 +64,8 @@ function readHistories({ dataDir, replica }: OwnFiles): ReadonlyArray<HistoryFil
     const contents = file.endsWith(ending) ? readJson(file) : undefined
     const shapes = contents?.["shapes"]
     if (contents === undefined || !isClassShapeArray(shapes)) return []
-    const gone = [...namesIn(contents["removed"]), ...namesIn(contents["moved"])]
-    const residents = shapes.map(({ type }) => type).filter((type) => !gone.includes(type))
+    const gone = new Set([...namesIn(contents["removed"]), ...namesIn(contents["moved"])])
+    const residents = shapes.map(({ type }) => type).filter((type) => !gone.has(type))
     return { group: basename(file, ending), file, contents, residents }
   })
 }

@@ -66,7 +66,7 @@ describe("a replica's build", () => {
   it("covers a class file with a sourceURL comment, which the earlier versions' digests still leave out", () => {
     const [before, after] = ["1", "2"].map((rate) =>
       built(`renamed-${rate}`, {
-        "actors.mjs": `${FILES["actors.mjs"]}\n//# source${"URL"}=webpack://bank/actors.js`,
+        "actors.mjs": `${FILES["actors.mjs"]}\n//# sourceURL=webpack://bank/actors.js`,
         "rules/fees.json": `{ "rate": ${rate} }`,
       }),
     )
