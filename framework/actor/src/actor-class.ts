@@ -53,6 +53,8 @@ export interface ActorDefinition {
   readonly refusesPromises: boolean
   /** Whether a query, or a command that was rolled back, leaves a new actor behind. */
   readonly isCreatedByAnyCall: boolean
+  /** Whether the start of a run, or the idempotency key of a failed command, leaves a new actor behind. */
+  readonly isCreatedByRunsAndKeys: boolean
   readonly siteRules: SiteRules
   /** The version of the execution rules, if this is the class as an earlier version sees it. Only `earlier/` reads it. */
   readonly earlierRules?: number
@@ -65,6 +67,7 @@ export const FIXED_OPTIONS = {
   evictsKeys: false,
   refusesPromises: true,
   isCreatedByAnyCall: false,
+  isCreatedByRunsAndKeys: false,
   siteRules: SITE_RULES,
 } as const satisfies Partial<ActorDefinition>
 

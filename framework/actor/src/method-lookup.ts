@@ -13,6 +13,15 @@ export function findMethod(
   return isExpiry ? EXPIRE : members.get(name)
 }
 
+/** Whether a command that is kept creates its actor. The start of a run and an expiry write no field. */
+export function mayCreateActor(method: {
+  readonly definition: ActorDefinition
+  readonly member: ActorMethod
+}): boolean {
+  const { definition, member } = method
+  return (member.workflow === undefined && member !== EXPIRE) || definition.isCreatedByRunsAndKeys
+}
+
 const EXPIRE: ActorMethod = {
   name: EXPIRE_METHOD,
   target: EXPIRE_METHOD,

@@ -17,6 +17,7 @@ const EARLIER_DEFAULTS: ReadonlyArray<{
     options: {
       onError: "keep",
       evictsKeys: true,
+      isCreatedByRunsAndKeys: true,
       refusesPromises: false,
       siteRules: { guardsTemporal: true, comparesErrorCodes: true, checksRangeLimit: false },
     },

@@ -122,8 +122,6 @@ export class ReferenceExecutor {
    * simulated run uses fewer idempotency keys than a real actor retains.
    */
   readonly #answers = new Map<string, { readonly output: CallOutput; readonly atMs: number }>()
-  /** The actors that have, or have had, an idempotency key. */
-  readonly #keyed = new Set<string>()
   /**
    * Each limited caller's limit, and the time at which its calls so far are paid off. `dueAt` is in
    * milliseconds multiplied by `perSecond`. (The generic cell rate algorithm, where replicas use a bucket.)
@@ -353,11 +351,6 @@ export class ReferenceExecutor {
     const result = this.#run(target, payload, position)
     if (name === undefined || result.refusal !== undefined) return result
     this.#answers.set(name, { output: result.output, atMs: position.nowMs })
-    // The first key needs a row, so even a failed call creates its actor.
-    const actor = actorNameOf(target.definition.type, target.key)
-    if (result.actions === undefined && !this.#keyed.has(actor) && !this.#actors.has(actor))
-      this.#actors.set(actor, new target.definition.actorClass())
-    this.#keyed.add(actor)
     return result
   }
 
@@ -444,7 +437,7 @@ export class ReferenceExecutor {
     const isKept = "returned" in output || (keepsFailures && !hasOverflowed)
     if (!isKept || member.kind === "query") return { output, actions: undefined }
     if (isDeleting(actions)) this.#actors.delete(name)
-    else this.#actors.set(name, actor)
+    else if (member.workflow === undefined) this.#actors.set(name, actor)
     return { output, actions }
   }
 
