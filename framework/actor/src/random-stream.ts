@@ -1,40 +1,46 @@
 import { createHash } from "node:crypto"
+import { publicWordsOf } from "./earlier/public-stream.ts"
 
-/** The sfc32 generator (Doty-Humphrey, PractRand), seeded with the SHA-256 of a string. */
+// Replicas vote on these values. Change them only with `SEMANTICS_VERSION`.
+
+/** One block takes a single permutation of SHAKE256, and holds eight UUIDs. */
+const BLOCK_BYTES = 128
+
+/** The random values of one command or run. Without the secret, neither the seed nor some values reveal any other. */
 export class RandomStream {
-  #a: number
-  #b: number
-  #c: number
-  #counter: number
+  /** Returns the next 32 bits as an unsigned integer. */
+  readonly #next: () => number
 
-  constructor(seed: string) {
-    const bytes = createHash("sha256").update(seed).digest()
-    this.#a = bytes.readInt32LE(0)
-    this.#b = bytes.readInt32LE(4)
-    this.#c = bytes.readInt32LE(8)
-    this.#counter = bytes.readInt32LE(12)
+  /** Without a `secret`, whoever knows the seed can compute the values. */
+  constructor(secret: string | undefined, seed: string) {
+    this.#next = secret === undefined ? publicWordsOf(seed) : secretWordsOf(secret, seed)
   }
 
   /** Returns a number in [0, 1). */
   real(): number {
     // 53 random bits: 27 high and 26 low.
-    return ((this.next() >>> 5) * 0x4000000 + (this.next() >>> 6)) / 0x20000000000000
+    return ((this.#next() >>> 5) * 0x4000000 + (this.#next() >>> 6)) / 0x20000000000000
   }
 
   uuid(): string {
-    const hex = [0, 1, 2, 3].map(() => this.next().toString(16).padStart(8, "0")).join("")
+    const hex = [0, 1, 2, 3].map(() => this.#next().toString(16).padStart(8, "0")).join("")
     const variant = ((Number.parseInt(hex.charAt(16), 16) & 0x3) | 0x8).toString(16)
     return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}-${hex.slice(20)}`
   }
+}
 
-  /** Returns the next 32 bits as an unsigned integer. */
-  next(): number {
-    const sum = (this.#a + this.#b + this.#counter) | 0
-    this.#counter = (this.#counter + 1) | 0
-    this.#a = this.#b ^ (this.#b >>> 9)
-    this.#b = (this.#c + (this.#c << 3)) | 0
-    this.#c = ((this.#c << 21) | (this.#c >>> 11)) + sum
-    this.#c |= 0
-    return sum >>> 0
+/** Returns the words of SHAKE256 in counter mode. A sponge whose input starts with a secret is a keyed hash. */
+function secretWordsOf(secret: string, seed: string): () => number {
+  let [block, blocks, offset] = [NO_BYTES, 0, 0]
+  return () => {
+    if (offset === block.length) {
+      const input = `${secret} ${blocks++} ${seed}`
+      block = createHash("shake256", { outputLength: BLOCK_BYTES }).update(input).digest()
+      offset = 0
+    }
+    offset += 4
+    return block.readUInt32BE(offset - 4)
   }
 }
+
+const NO_BYTES = Buffer.alloc(0)

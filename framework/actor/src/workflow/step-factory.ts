@@ -31,7 +31,10 @@ import type {
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
 /** The facts of a run that never change. */
-export type RunIdentity = Pick<WorkflowContext, "id" | "key" | "version" | "callerName">
+export type RunIdentity = Pick<WorkflowContext, "id" | "key" | "version" | "callerName"> & {
+  /** Keys the run's random numbers. Undefined if the run has begun without a secret. */
+  readonly secret?: string | undefined
+}
 
 /** The execution that a context belongs to. */
 export interface ContextHost extends TaskHost {
@@ -78,10 +81,12 @@ class StepFactory implements WorkflowContext {
   readonly #host: ContextHost
   /** A generator that is passed twice is one task. */
   #branches: WeakMap<object, Task> | undefined
+  readonly #secret: string | undefined
   #random: RandomStream | undefined
 
-  constructor(host: ContextHost, { id, key, version, callerName }: RunIdentity) {
+  constructor(host: ContextHost, { id, key, version, callerName, secret }: RunIdentity) {
     this.#host = host
+    this.#secret = secret
     this.id = id
     this.key = key
     this.version = version
@@ -206,7 +211,7 @@ class StepFactory implements WorkflowContext {
 
   #stream(use: string): RandomStream {
     this.#host.checkInBody(use)
-    return (this.#random ??= new RandomStream(this.id))
+    return (this.#random ??= new RandomStream(this.#secret, this.id))
   }
 }
 

@@ -124,6 +124,7 @@ export class WorkflowExecution implements ContextHost {
   readonly #form: ValueForm
   readonly #target: string
   readonly #id: string
+  readonly #secret: string | undefined
   readonly #site: UserCodeSite
   readonly #root: Task
   readonly #queue: Array<() => void> = []
@@ -171,6 +172,7 @@ export class WorkflowExecution implements ContextHost {
     this.#form = member.form
     this.#target = member.target
     this.#id = run.id
+    this.#secret = run.secret
     this.rules = run.rules
     this.#site = {
       kind: "workflow",
@@ -570,7 +572,7 @@ export class WorkflowExecution implements ContextHost {
       now: () => this.nowMs,
       random: () => {
         this.#reads?.invalidate()
-        return (stream ??= new RandomStream(`Math.random ${seed}`)).real()
+        return (stream ??= new RandomStream(this.#secret, `Math.random ${seed}`)).real()
       },
     }
   }

@@ -11,7 +11,7 @@ import {
 import { heirsOfRow, isInherited } from "../outbox/handover.ts"
 import type { CheckpointChanges, CheckpointIndex } from "../protocol/checkpoint.ts"
 import { childrenOf, decodeSplitState, type Handover, SPLIT_ROW_ID } from "../split/state.ts"
-import { actorRowId, isActorRowId } from "./row.ts"
+import { actorRowId, isActorRowId, SECRET_ROW_ID } from "./row.ts"
 import type { CheckpointTransferSource } from "./transfer-replies.ts"
 
 /** Names the partition that divides, and the group's number of partitions before and after. */
@@ -135,6 +135,7 @@ export class Division {
 
   #place(id: string, bytes: Uint8Array | undefined): void {
     if (id === SPLIT_ROW_ID) return void (this.#splitRow = bytes)
+    if (id === SECRET_ROW_ID) return this.#builders.forEach((builder) => builder.set(id, bytes))
     const key = outboxKeyOf(id)
     if (key !== undefined) return this.#placeOutboxRow(id, bytes && heirsOfRow(key, bytes), bytes)
     const actor = isActorRowId(id) ? parseActorRowId(id) : undefined // sessions stay with the parent

@@ -3,6 +3,9 @@ import { Malformed, PAGE_TYPE, parsePageKey, SessionId } from "@lockstep/core"
 
 export { actorRowId, actorRowIdPrefix } from "@lockstep/actor"
 
+/** The id of the row with a state machine's secret. */
+export const SECRET_ROW_ID = "secret"
+
 /** Whether a row id is an actor's, as opposed to a session's. */
 export function isActorRowId(id: string): boolean {
   return id.startsWith(ACTOR_ROW_PREFIX)

@@ -1,4 +1,4 @@
-import { CORE_ENTRIES, defineEntries, OPERATOR_SOURCE, ReplicaId } from "@lockstep/core"
+import { CORE_ENTRIES, defineEntries, digest, OPERATOR_SOURCE, ReplicaId } from "@lockstep/core"
 import { PRIMARY_BACKUP_ENTRIES, STATE_MACHINE_ENTRIES } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 
@@ -30,6 +30,7 @@ describe("the kinds of log entries", () => {
       "19 RulesAnnouncement",
       "20 ErasuresSaved",
       "21 QuarantineRequest",
+      "22 Secret",
     ])
   })
 
@@ -64,6 +65,15 @@ describe("the kinds of log entries", () => {
     expect(
       ["replica.r0", OPERATOR_SOURCE].map((source) => PRIMARY_BACKUP_ENTRIES.read({ source, payload })?._tag),
     ).toEqual([undefined, "UncleanElection"])
+  })
+
+  it("keep the bytes of a secret, which only a replica may write", () => {
+    const secret = digest("")
+    const payload = STATE_MACHINE_ENTRIES.encode("Secret", { replica: ReplicaId("r0"), secret })
+    expect(payload.toString("latin1")).toBe(`L\x16\x02r0${secret}`)
+    expect(
+      ["replica.r0", "client.r0"].map((source) => STATE_MACHINE_ENTRIES.read({ source, payload })?._tag),
+    ).toEqual(["Secret", undefined])
   })
 
   it("keep the bytes of verdicts", () => {

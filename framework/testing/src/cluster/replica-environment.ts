@@ -98,6 +98,7 @@ export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
     | "checkpointEveryBytes"
     | "checkpointRows"
     | "determinism"
+    | "proposedSecret"
     | "observer"
     | "partitions"
     | "replayBytesMin"

@@ -1,4 +1,4 @@
-import { initialRoster, GroupName, Partition, ReplicaId, type Roster } from "@lockstep/core"
+import { digest, initialRoster, GroupName, Partition, ReplicaId, type Roster } from "@lockstep/core"
 import {
   DEFAULT_CLIENT_LIMITS,
   type PartitionMembership,
@@ -194,6 +194,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
       settings: {
         determinism: workload.determinism,
         ...(workload.semantics !== undefined && { semantics: workload.semantics }),
+        ...(workload.hasSecret === true && { proposedSecret: digest(`secret ${seed}/${index}`) }),
         ...(mode.traits.executes === "all" && { observer: stubTracingObserver(replica) }),
         partitions: this.#place.partitions,
         tags: this.#place.tags,

@@ -61,6 +61,8 @@ export interface Workload {
   readonly determinism: Determinism
   /** The execution rules that the log names. Default: the present ones. */
   readonly semantics?: number
+  /** Whether a state machine's replicas propose a secret, as hosts do. Its entries change the course of every seed. */
+  readonly hasSecret?: boolean
   /** Generates a caller's next call. */
   next(random: Random): WorkloadCall
   /**

@@ -129,6 +129,8 @@ export function rulesOfHistory(events: ReadonlyArray<HistoryEvent>): WorkflowRul
 export type HistoryNote =
   /** The workflow's `allow` list when the run began. */
   | { readonly _tag: "Allow"; readonly callers: ReadonlyArray<string> }
+  /** The key of the run's random numbers. */
+  | { readonly _tag: "Secret"; readonly secret: string }
   /** An attempt of a step has failed. */
   | { readonly _tag: "Failed"; readonly step: number; readonly code: string; readonly detail: string }
   /** A step has ended at this time, while the run was suspended. The code has received the result later. */
@@ -148,6 +150,13 @@ export function noteOf(event: HistoryEvent): HistoryNote | undefined {
   const stored = event._tag === "End" && event.step === START_STEP ? decodeSettled(event.outcome) : undefined
   const isNote = stored !== undefined && "value" in stored && typeof stored.value === "object"
   return isNote ? (stored.value as HistoryNote) : undefined // only `noteEventOf` stores an object there
+}
+
+/** Returns the key of a run's random numbers. Its note directly follows the end of step 0, if it has one. */
+export function secretOfHistory(events: ReadonlyArray<HistoryEvent>): string | undefined {
+  const next = events[events.findIndex((event) => event._tag === "End") + 1]
+  const note = next && noteOf(next)
+  return note?._tag === "Secret" ? note.secret : undefined
 }
 
 /** The last event of a child's history. It has no time, so that a listing finds it without decoding the history. */

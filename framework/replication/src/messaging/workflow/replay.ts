@@ -11,7 +11,7 @@ import {
   type WorkflowRules,
   workflowRulesOf,
 } from "@lockstep/actor"
-import { ownWork, SEMANTICS_VERSION } from "@lockstep/core"
+import { digest, ownWork, SEMANTICS_VERSION } from "@lockstep/core"
 import {
   type BeginEvent,
   eventsOf,
@@ -19,6 +19,7 @@ import {
   type HistoryEvent,
   noteOf,
   rulesOfHistory,
+  secretOfHistory,
   START_STEP,
 } from "./history.ts"
 import type { Run } from "../../outbox/runs.ts"
@@ -29,6 +30,8 @@ import type { Run } from "../../outbox/runs.ts"
 export interface LiveRun {
   readonly execution: WorkflowExecution
   readonly member: ActorMethod
+  /** The key of the run's random numbers. */
+  readonly secret: string | undefined
   /** The due times of sleeps and of timeouts, by step. May hold steps that have ended. */
   readonly deadlines: Map<number, number>
   /** The labels that the history has given to steps. */
@@ -54,6 +57,8 @@ type RecordedRun = Pick<
 export interface WorkflowCode {
   readonly group: string
   readonly definitions: ReadonlyMap<string, ActorDefinition>
+  /** Returns the partition's secret. Only a run that starts needs it, because its history then keeps a key of its own. */
+  secret?(): string | undefined
 }
 
 /** Receives each step that matches the history, and a last one that differs only in its arguments. */
@@ -73,10 +78,11 @@ export function replayRun(
   const events = eventsOf(run.history)
   const rules =
     events.length === 0 ? rulesOfNewRun(entryRules, code.definitions.get(run.type)) : rulesOfHistory(events)
+  const secret = events.length === 0 ? secretOfNewRun(run, code) : secretOfHistory(events)
   let result: LiveRun | string = ""
   determinismGuard.withoutConsole(() =>
     determinismGuard.silently(() => {
-      const live = createLiveRun(run, code, { rules, entryRules })
+      const live = createLiveRun(run, code, { rules, entryRules, secret })
       const hasHistory = typeof live !== "string" && events.length > 0
       result =
         (hasHistory
@@ -104,10 +110,20 @@ export function continueReplay(live: LiveRun, run: RecordedRun, offset: number):
   return isMatch
 }
 
+/** Returns 128 bits that depend on the token, so that a restored group repeats a run with the values that it had. */
+function secretOfNewRun({ token }: RecordedRun, code: WorkflowCode): string | undefined {
+  const secret = code.secret?.()
+  return secret && digest(`${secret} ${token}`).slice(0, 32)
+}
+
 function createLiveRun(
   run: RecordedRun,
   { group, definitions }: WorkflowCode,
-  { rules, entryRules }: Readonly<Record<"rules" | "entryRules", WorkflowRules>>,
+  {
+    rules,
+    entryRules,
+    secret,
+  }: Readonly<Record<"rules" | "entryRules", WorkflowRules>> & Pick<LiveRun, "secret">,
 ): LiveRun | string {
   const { type, key, token, version, callerName } = run
   const definition = definitions.get(type)
@@ -118,12 +134,12 @@ function createLiveRun(
   if (entryRules.rescuesRuns && version > member.workflow.version)
     return `the run has version ${version}, but the code has only version ${member.workflow.version} of ${member.target}`
   const [id, args] = [formatRunId({ group, type, key, token }), Buffer.from(run.args, "latin1")]
-  const identity = { id, key, version, callerName, args, rules }
+  const identity = { id, key, version, callerName, args, rules, secret }
   const method = methodUnder(rules, member)
   const execution = new WorkflowExecution(definition, method, identity, entryRules)
   if (execution.argumentsProblem !== undefined)
     return `the run's arguments no longer fit ${member.target}: InvalidArgument: ${execution.argumentsProblem}`
-  return { execution, member: method, deadlines: new Map(), labels: new Set() }
+  return { execution, member: method, secret, deadlines: new Map(), labels: new Set() }
 }
 
 type Decision = ExecutionOutput & { readonly _tag: "Begin" | "Abort" }

@@ -131,6 +131,8 @@ export class RunUpdate {
     if (crash !== undefined) return this.#suspend(`before its first step, the workflow threw ${crash.reason}`)
     this.#carryOut(outputs)
     for (const event of startEventsOf(execution.rules, startedMs)) this.#record(event)
+    const { secret } = this.#live
+    if (secret !== undefined) this.#note({ _tag: "Secret", secret })
     const { allow } = this.#live.member
     if (allow !== undefined && execution.rules.rescuesRuns) this.#note({ _tag: "Allow", callers: [...allow] })
   }

@@ -41,6 +41,7 @@ import { CallerRateLimiter } from "../../replica/caller-rate-limiter.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 import { refusesOutdatedClients } from "./earlier/rules.ts"
 import { type ExecutionGate } from "./execution-gate.ts"
+import type { PartitionSecret } from "./secret.ts"
 import type { SplitTracker } from "../../split/tracker.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
@@ -72,6 +73,7 @@ export class BatchExecutor {
   readonly #gate: ExecutionGate
   readonly #split: Pick<SplitTracker, "ownership">
   readonly #facts: PartitionFacts
+  readonly #secret: PartitionSecret
   readonly #outbox: TransactionalOutbox | undefined
   readonly #observer: CommandObserver | undefined
   readonly #stopwatch: Stopwatch | undefined
@@ -92,6 +94,7 @@ export class BatchExecutor {
     readonly gate: ExecutionGate
     readonly split: Pick<SplitTracker, "ownership">
     readonly facts: PartitionFacts
+    readonly secret: PartitionSecret
     readonly outbox?: TransactionalOutbox | undefined
     readonly observer: CommandObserver | undefined
     readonly stopwatch: Stopwatch | undefined
@@ -103,6 +106,7 @@ export class BatchExecutor {
     this.#gate = options.gate
     this.#split = options.split
     this.#facts = options.facts
+    this.#secret = options.secret
     this.#outbox = options.outbox
     this.#observer = options.observer
     this.#stopwatch = options.stopwatch
@@ -213,6 +217,7 @@ export class BatchExecutor {
       ownership,
       observer,
       facts: this.#facts,
+      secret: this.#secret.value,
       hasOpenRuns: false,
       backlog: undefined,
       recurringTimers: undefined,

@@ -391,6 +391,7 @@ export class CheckpointTracker {
     this.#checkpointer.gather({
       sessions: this.#sessions.takeChanges(),
       split: this.#state.split.takeChange(),
+      secret: this.#state.secret.row,
     })
     this.#outboxRows = this.#outbox?.takeChanges() ?? []
     const owed = (this.#changes?.owed ?? 0) + this.#outboxRows.length

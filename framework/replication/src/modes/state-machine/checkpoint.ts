@@ -37,6 +37,7 @@ import {
   actorRowId,
   parseActorRow,
   damagedRowError,
+  SECRET_ROW_ID,
   sessionRowId,
   parseSessionRowId,
 } from "../../storage/row.ts"
@@ -111,7 +112,9 @@ export class Checkpointer {
     readonly sessions?: ReadonlyMap<SessionId, Buffer | undefined>
     readonly outbox?: ReadonlyArray<OutboxRowChange>
     readonly split?: Uint8Array | undefined
+    readonly secret?: Uint8Array | undefined
   }): void {
+    if (changes.secret !== undefined) this.#change(SECRET_ROW_ID, changes.secret)
     if (changes.split !== undefined) this.#change(SPLIT_ROW_ID, changes.split)
     for (const row of changes.outbox ?? []) this.#change(actorRowId(OUTBOX_CLASS.type, row.key), row.encode())
     for (const { type, key, bytes } of changes.actors ?? [])
@@ -158,6 +161,7 @@ export class Checkpointer {
     readonly state: Digest
     readonly sessions: ReadonlyMap<SessionId, Uint8Array>
     readonly split: Uint8Array | undefined
+    readonly secret: Uint8Array | undefined
   } {
     const header = decodeCheckpointHeader(checkpoint.header)
     // Such a checkpoint lacks the limits, and a schema with pseudo-classes fits no build.
@@ -168,12 +172,14 @@ export class Checkpointer {
     const sessions = new Map<SessionId, Uint8Array>()
     let refusal: unknown
     let split: Uint8Array | undefined
+    let secret: Uint8Array | undefined
     this.#tree = checkpoint.index?.tree ?? this.#tree
     for (const [id, bytes] of checkpoint.rows) {
       if (checkpoint.index === undefined) this.#tree.set(id, bytes)
       this.#shards?.restore(id, bytes)
       const actor = parseActorRow(id, bytes)
       if (id === SPLIT_ROW_ID) split = bytes
+      else if (id === SECRET_ROW_ID) secret = bytes
       else if (actor === undefined) sessions.set(parseSessionRowId(id), bytes)
       else
         try {
@@ -186,7 +192,7 @@ export class Checkpointer {
       throw new Malformed("the checkpoint's rows do not match the digest in its header")
     if (refusal !== undefined) throw refusal
     this.#tree.takeChanges()
-    return { header, state: digest(checkpoint.header), sessions, split }
+    return { header, state: digest(checkpoint.header), sessions, split, secret }
   }
 
   /**

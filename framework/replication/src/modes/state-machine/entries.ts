@@ -6,7 +6,15 @@ import {
   operatorSource,
   replicaSource,
 } from "@lockstep/core"
-import { flag, optionalVarint, remainingBytes, replica, struct, varint } from "@lockstep/core/codec"
+import {
+  flag,
+  hexDigest,
+  optionalVarint,
+  remainingBytes,
+  replica,
+  struct,
+  varint,
+} from "@lockstep/core/codec"
 import { MESSAGING_ENTRY } from "../../outbox/entry.ts"
 import { QUARANTINE_REQUEST } from "./quarantine-tally.ts"
 import { VERDICT_ENTRIES } from "./verdict-entries.ts"
@@ -54,6 +62,9 @@ export const STATE_MACHINE_ENTRIES = defineEntries({
   /** The log's rules erase no more actors, and a replica's files have what the rescue of erased ones needs. */
   ErasuresSaved: entryKind({ kind: 20, writer: replicaSource, body: struct({ replica }) }),
   QuarantineRequest: QUARANTINE_REQUEST,
+
+  /** A voter proposes the partition's secret, which keys its random numbers. The first counts, from version 6 of the rules. */
+  Secret: entryKind({ kind: 22, writer: replicaSource, body: struct({ replica, secret: hexDigest }) }),
 })
 
 export type StateMachineEnvelope = EnvelopeOf<typeof STATE_MACHINE_ENTRIES.kinds>

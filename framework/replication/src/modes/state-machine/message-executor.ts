@@ -19,7 +19,7 @@ import { type ExecutionGate } from "./execution-gate.ts"
 // Replicas store the texts in this file in dead letters. Change these texts only with `SEMANTICS_VERSION`.
 
 /** The log entry at which messages execute. `observer` and `stopwatch` are undefined while it is replayed. */
-export interface MessageEntry extends Pick<CommandPosition, "log" | "seq" | "nowMs"> {
+export interface MessageEntry extends Pick<CommandPosition, "log" | "seq" | "nowMs" | "secret"> {
   /** The version of the execution rules. */
   readonly semantics: number
   readonly observer: CommandObserver | undefined
@@ -69,7 +69,7 @@ export class MessageExecutor {
   }
 
   #execute(delivery: Delivery, entry: MessageEntry): DeliveryResult {
-    const { log, seq, nowMs, semantics, observer, stopwatch } = entry
+    const { log, seq, nowMs, secret, semantics, observer, stopwatch } = entry
     const { type, key, member, args, trace } = delivery.message
     const message = receivedMessageOf(delivery)
     const target = this.#actors.find(type, member, semantics, message)
@@ -100,6 +100,7 @@ export class MessageExecutor {
       message,
       observer,
       facts: this.#facts,
+      secret,
       backlog: this.#outbox.runLimitOf(target.definition, target.member),
       hasOpenRuns: this.#outbox.runs.hasOpen(delivery.message),
     }

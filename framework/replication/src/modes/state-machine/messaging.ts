@@ -19,6 +19,7 @@ import { type MessageEntry, MessageExecutor } from "./message-executor.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { EffectScheduler } from "../../messaging/workflow/effect-scheduler.ts"
 import { WorkflowEngine } from "../../messaging/workflow/workflow-engine.ts"
+import type { PartitionSecret } from "./secret.ts"
 import { TickScheduler } from "./tick-scheduler.ts"
 import type { Voter } from "./voter.ts"
 import { type ExecutionGate } from "./execution-gate.ts"
@@ -33,6 +34,7 @@ interface ReplicaParts {
   readonly voter: Voter
   readonly gate: ExecutionGate
   readonly facts: PartitionFacts
+  readonly secret: PartitionSecret
   /** Returns the version of the execution rules at the cursor. */
   semantics(): number
   /** Returns the digest of the active build at the cursor, if the log names one. */
@@ -81,6 +83,7 @@ export class StateMachineMessaging {
       outbox,
       actors,
       gate,
+      secret: () => parts.secret.value,
       voters: () => voter.roster.voters,
     })
     this.#effects = new EffectScheduler(outbox.runs, options, options.replica, options.watchdog?.reads)
@@ -139,6 +142,7 @@ export class StateMachineMessaging {
       log: this.#entry.log,
       seq,
       nowMs,
+      secret: this.#parts.secret.value,
       semantics: this.#parts.semantics(),
       observer,
       stopwatch,

@@ -1,5 +1,5 @@
 import type { CommandObserver, Stopwatch } from "@lockstep/actor"
-import type { Build } from "@lockstep/core"
+import type { Build, Digest } from "@lockstep/core"
 import type { ExecutionWitness } from "../../protocol/inspection.ts"
 import type { QuorumSizes, ReplicaOptions } from "../../protocol/mode.ts"
 import { type WatchdogOptions } from "../../protocol/stuck.ts"
@@ -44,6 +44,11 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
   readonly shardOf?: Uint8Array
   /** The headers of all shards on disk. Their rosters may have certified a checkpoint that the latest has not. */
   readonly shardHeaders?: ReadonlyArray<Uint8Array>
+  /**
+   * 256 random bits, which this replica proposes if the partition has no secret yet. The shell must show them to nobody.
+   * Without them, a partition may serve without a secret, and callers can then compute its random numbers.
+   */
+  readonly proposedSecret?: Digest
   /** An observer that the replica notifies when it executes a traced command. */
   readonly observer?: CommandObserver
   /** Measures how long commands take to execute. */

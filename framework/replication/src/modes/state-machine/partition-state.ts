@@ -27,6 +27,7 @@ import { STATE_MACHINE_ENTRIES, type StateMachineEnvelope } from "./entries.ts"
 import { StateMachineMessaging } from "./messaging.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { type SchemaEntryResult, SchemaTracker } from "./schema-tracker.ts"
+import { PartitionSecret } from "./secret.ts"
 import { Voter } from "./voter.ts"
 import { ExecutionGate } from "./execution-gate.ts"
 import { type Verdicts, VerdictTally } from "./verdict-tally.ts"
@@ -90,6 +91,7 @@ export class PartitionState {
   readonly voter: Voter
   readonly schema: SchemaTracker
   readonly cutover: BuildCutover
+  readonly secret: PartitionSecret
   readonly execution: BatchExecutor
   readonly gate = new ExecutionGate()
   readonly split: SplitTracker
@@ -117,7 +119,8 @@ export class PartitionState {
     this.sessions = sessions
     this.voter = voter
     this.schema = new SchemaTracker(definitions)
-    this.cutover = new BuildCutover(options, { votes, roster, keepsCopies })
+    const secret = (this.secret = new PartitionSecret(options, () => this.cutover.semantics))
+    this.cutover = new BuildCutover(options, { votes, roster, keepsCopies, secret })
     const { gate } = this
     const facts: PartitionFacts = {
       partitioning: () => this.split.partitioning,
@@ -133,6 +136,7 @@ export class PartitionState {
           voter,
           gate,
           facts,
+          secret,
           semantics: () => this.#semantics,
           activeBuild: () => this.cutover.activeDigest,
         })
@@ -147,6 +151,7 @@ export class PartitionState {
       gate,
       split,
       facts,
+      secret,
       outbox,
       observer,
       stopwatch,
@@ -205,7 +210,7 @@ export class PartitionState {
     checkpointer: Checkpointer,
   ): { readonly header: CheckpointHeader; readonly state: Digest } {
     const outbox = this.messaging?.outbox
-    const { header, state, sessions, split } = checkpointer.restore(checkpoint, (row) =>
+    const { header, state, sessions, split, secret } = checkpointer.restore(checkpoint, (row) =>
       row.type === OUTBOX_CLASS.type && outbox !== undefined
         ? outbox.load(row.key, row.bytes)
         : this.actors.restore(row),
@@ -214,6 +219,7 @@ export class PartitionState {
     this.cutover.rules.adopted = header.semantics
     this.sessions.restore(sessions)
     this.split.load(split)
+    this.secret.restore(secret)
     this.splitSeq = header.seq
     this.actors.keepsTombstones = this.split.isDivided
     this.execution.limiter.restore(header.rateLimits)
@@ -324,6 +330,9 @@ export class PartitionState {
         return DONE
       case "QuarantineRequest":
         if (this.executes) this.gate.requests.count(envelope, this.voter)
+        return DONE
+      case "Secret":
+        if (this.executes) this.secret.read(envelope.secret)
         return DONE
       case "Split":
         return this.executes ? this.#split(envelope.command, isReplayed, outputs) : DONE

@@ -316,6 +316,9 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (this.#cutover.awaitsOwnBuild && this.#voter.endProbation()) outputs.push({ _tag: "Trusted" })
     if (!this.#hasAttestedAtStart && this.#cutover.isStated) this.#attest(this.#checkpoints.last(), outputs)
     this.#hasAttestedAtStart ||= !this.#mustWithdraw
+    const proposal =
+      this.#state.executes && this.#voter.mayVote ? this.#state.secret.takeProposal() : undefined
+    if (proposal !== undefined) outputs.push({ _tag: "Append", bytes: proposal })
     const announcement = this.#mayAppend
       ? (this.#cutover.announcement(this.#cursor.seq) ?? this.#cutover.rulesAnnouncement(this.#voter.roster))
       : undefined
@@ -377,6 +380,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         break
       case "Tick": {
         this.#reads.tick()
+        this.#state.secret.tick()
         this.#cutover.tick(this.#hasReadAll ? this.#cursor.timeNs : undefined)
         const standing = this.#cursor.tick(this.#nowMs)
         if (standing !== "wait") this.#handleDiscontinuity(standing, outputs)

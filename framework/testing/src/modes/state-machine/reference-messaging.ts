@@ -47,6 +47,7 @@ export class ReferenceMessaging {
     readonly genesis: Roster
     readonly quorum: number
     readonly gate: ExecutionGate
+    readonly secret: () => Digest | undefined
     readonly activeBuild: () => Digest | undefined
     readonly handle: (delivery: Delivery, seq: number) => DeliveryResult
     readonly actorOf: (actor: { readonly type: string; readonly key: string }) => object | undefined
@@ -68,6 +69,7 @@ export class ReferenceMessaging {
       definitions,
       outbox: this.outbox,
       gate: options.gate,
+      secret: options.secret,
       callers: "unrestricted",
       determinism: "checked",
       voters: () => this.#roster.voters,

@@ -37,7 +37,7 @@ import {
   encodeRefusedOutcome,
   isStackOverflow,
 } from "@lockstep/core"
-import { type Delivery, receivedMessageOf } from "@lockstep/replication"
+import { type Delivery, receivedMessageOf, STATE_MACHINE_ENTRIES } from "@lockstep/replication"
 import { callMethodWithRollback } from "../../checkers/atomically.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
 import { decodeCommandIdFromTraceparent } from "../../cluster/command-trace.ts"
@@ -140,6 +140,7 @@ export class ReferenceExecutor {
       this.#verdicts.gate.quarantineOf({ type, key, member: member.name }) !== undefined,
   }
   #timeNs = 0n
+  #secret: Digest | undefined
 
   constructor(options: {
     readonly builds: WorkloadVersions
@@ -163,6 +164,7 @@ export class ReferenceExecutor {
         ...options,
         definitions,
         gate: options.verdicts.gate,
+        secret: () => this.#secret,
         activeBuild: () => options.definitionsAt?.(options.verdicts.gate.seq).activeDigest,
         handle: (delivery, seq) => this.#handle(delivery, seq),
         actorOf: (actor) => this.actorOf(actor),
@@ -186,6 +188,7 @@ export class ReferenceExecutor {
       this.#timeNs = entry.timeNs > this.#timeNs ? entry.timeNs : this.#timeNs + 1n
       this.#verdicts.beginEntry(entry, this.#timeNs)
       const envelope = tryDecode(entry.payload)
+      if (envelope?._tag === "Unknown") this.#secret ??= proposedSecretIn(entry)
       if (this.#definitionsAt !== undefined) this.#definitions = this.#definitionsAt(entry.seq).executing
       if (this.#messaging === undefined) this.#apply(entry, envelope)
       else this.#messaging.apply(entry, envelope, this.#nowMs, () => this.#apply(entry, envelope))
@@ -396,7 +399,7 @@ export class ReferenceExecutor {
       const sent = decode(payload, member.form) as CallPayload // encoded by our own client or actor
       return "args" in sent ? sent.args : sent
     }
-    const position = { ...origin, routes: this.#messaging?.outbox.routes }
+    const position = { ...origin, routes: this.#messaging?.outbox.routes, secret: this.#secret }
     const result = member.transaction
       ? this.#transact(target, args(), position)
       : this.#invoke(target, args(), position)
@@ -553,6 +556,11 @@ function bareOutputOf({ values }: ActorDefinition, output: CallOutput): CallOutp
   return "returned" in output
     ? { returned: bareCopyOf(output.returned, values) }
     : { ...output, data: bareCopyOf(output.data, values) }
+}
+
+function proposedSecretIn(entry: Entry): Digest | undefined {
+  const envelope = STATE_MACHINE_ENTRIES.read(entry)
+  return envelope?._tag === "Secret" ? envelope.secret : undefined
 }
 
 function tryDecode(payload: Uint8Array): Envelope | undefined {

@@ -43,3 +43,8 @@ export function refusesOutdatedClients(semantics: number): boolean {
 export function isOutdatedBuild(build: Build): boolean {
   return semanticsVersionOf(build) < 5
 }
+
+/** Whether a partition takes a secret. Replicas of earlier rules would attest a state without it. */
+export function takesSecret(semantics: number): boolean {
+  return semantics >= 6
+}
