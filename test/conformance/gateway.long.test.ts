@@ -207,8 +207,8 @@ it("answers the calls in progress when it shuts down, and no new ones", async ()
 
 it("says that an unconfirmed command may take effect, and is not ready without replicas", async () => {
   ;[entered, released] = [Promise.withResolvers(), Promise.withResolvers()]
-  const connect = { servers: development.servers, limits: { deadlineMs: 1500 } }
-  await using gateway = createGateway({ connect, callers: "open", onError: () => undefined })
+  const hasty = { servers: development.servers, limits: { deadlineMs: 1500 } }
+  await using gateway = createGateway({ connect: hasty, callers: "open", onError: () => undefined })
   const statusOf = async (path: string) => (await send(gateway, "GET", path)).status
   await expect.poll(() => statusOf("/readyz")).toBe(200)
   const { body } = await send(gateway, "POST", "/actors/http/Gate/b/pass")

@@ -25,7 +25,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "v
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 
-@Replicated({ name: "Account", version: 1, mode, messaging: true })
+@Replicated({ name: "Account", version: 1, mode, messaging: true, events: { allow: "anyone" } })
 class Account {
   balance = 100
   notes: Array<string> = []

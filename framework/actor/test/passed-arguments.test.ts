@@ -34,7 +34,7 @@ const conflict = { detail: expect.stringContaining("was used for another call") 
 /** Returns the bytes that a typed client sends under the key `k`. */
 function bytesFor(name: string, argument: unknown): Promise<Buffer> {
   const methods = createClientMethods(definition, "ada", async (_, args) => Buffer.from(bytesOf(args)), "k")
-  return methods[name]?.(argument) ?? expect.unreachable()
+  return methods[name]!(argument)
 }
 
 function sender(stage = new Stage("guarded", Account)) {
@@ -76,9 +76,9 @@ describe("a command whose schema has a fresh default", () => {
   it("is refused under earlier rules, and sent again in the form that they read", async () => {
     const stage = Object.assign(new Stage("guarded", Account), { semantics: 5 })
     const [send, bytes] = [sender(stage), await bytesFor("pay", { cents: 100 })]
-    const [refusal, pay] = [send(bytes), definition.members.get("pay") ?? expect.unreachable()]
+    const [refusal, pay] = [send(bytes), definition.members.get("pay")!]
     expect(refusal).toMatchObject({ detail: "the arguments are not a list" })
-    const again = callForEarlierRules(pay, sliceOf(bytes), refusal) ?? expect.unreachable()
+    const again = callForEarlierRules(pay, sliceOf(bytes), refusal)!
     expect(send(Buffer.from(bytesOf(again)))).toEqual(returned(900))
     expect(callForEarlierRules(pay, again, refusal)).toBeUndefined()
   })

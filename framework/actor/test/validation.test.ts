@@ -174,7 +174,7 @@ describe("replica-side validation", () => {
 
 it("a primary, too, skips the clock's checks for a timer that has become due", () => {
   const definition = defineActor(echoOf(future.refine((ms) => ms > 0)).Echo)
-  const method = { definition, member: definition.members.get("echo") ?? expect.unreachable() }
+  const method = { definition, member: definition.members.get("echo")! }
   const admission = new Admission({ callers: undefined, guardsSchemas: false, supportsKeys: true })
   const sender = { group: "main", type: "Echo", key: "bob" }
   const timer = { caller: "", message: { id: "m", sender, kind: "timer", missed: 0 } } as const

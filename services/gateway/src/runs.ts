@@ -71,7 +71,7 @@ function shownStatusOf({ isPublic }: Exchange, status: RunStatus): RunStatus {
   const { waitsFor, mismatch, error } = status
   return {
     ...status,
-    waitsFor: waitsFor.map((step) => ({ ...step, target: "" })),
+    waitsFor: Array.from(waitsFor, (step) => ({ ...step, target: "" })),
     ...(mismatch !== undefined && { mismatch: "an operator must resume the run" }),
     ...(error?.isDefect === true && { error: { ...error, data: null } }),
   }

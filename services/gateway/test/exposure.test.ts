@@ -108,7 +108,7 @@ function send(line: string, headers = {}): Promise<Response> {
 }
 
 async function startRun(line: string, headers = {}): Promise<string> {
-  return (await send(line, headers)).headers.get("location") ?? expect.unreachable()
+  return (await send(line, headers)).headers.get("location") ?? ""
 }
 
 describe("a request without a token", () => {

@@ -19,7 +19,10 @@ const Member = z.discriminatedUnion("role", [
   z.object({ role: z.literal("admin"), name: z.string(), hash: z.string() }),
   z.object({ role: z.literal("guest"), name: z.string() }),
 ])
-const members = ["admin", "guest"].map((role) => ({ role, ...ada }))
+const members = [
+  { role: "admin", ...ada },
+  { role: "guest", ...ada },
+]
 
 const declared = (standard: Standard, value: unknown) =>
   declaredResultOf("User/profile", resultSchemaOf(standard), value)
