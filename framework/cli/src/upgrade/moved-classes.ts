@@ -1,11 +1,12 @@
-import { type ActorClass, defineActor } from "@lockstep/actor"
+import type { ActorClass } from "@lockstep/actor"
 import type { Connection } from "@lockstep/nats"
-import { moveRefusalOf, removalRefusalOf, takeClassCensus } from "@lockstep/runtime"
+import { removalRefusalOf, takeClassCensus } from "@lockstep/runtime"
 import type { Deployment } from "../deployment/deployment.ts"
 import { findUnlistedGroups, type UnlistedGroup as RunningGroup } from "../deployment/live-groups.ts"
 import type { Project } from "../project/project.ts"
 import { printStderr } from "../subcommand.ts"
 import { type GroupUpgrade, refusal } from "./plan.ts"
+import { acceptsRemoval, checkMoves, hostedClassesOf } from "../deployment/class-moves.ts"
 
 /**
  * Throws a `Failure` if the build moves a class to another group, or drops a whole group that has data. `targets` holds
@@ -28,31 +29,13 @@ export async function checkLeavingClasses(
   for (const source of vacated) await checkVacated(connection, source, project.actors)
 }
 
-/** Throws a `Failure` if a replica hosts a class of one of the `targets` in another group. */
-export function checkMoves(running: ReadonlyArray<RunningGroup>, targets: ReadonlyArray<Deployment>): void {
-  if (acceptsRemoval()) return
-  for (const { manifest, classes } of targets)
-    for (const { type } of classes.actors.map(defineActor)) {
-      const source = running.find(
-        ({ group, replicas }) => group !== manifest.group && replicas.flatMap(classesOf).includes(type),
-      )
-      if (source === undefined) continue
-      const { sentence, remedy } = moveRefusalOf({ type, from: source.group, to: manifest.group })
-      throw refusal(sentence, `${remedy} (LOCKSTEP_ACCEPT, here and for the replicas)`)
-    }
-}
-
-export function acceptsRemoval(): boolean {
-  return process.env["LOCKSTEP_ACCEPT"]?.includes("removed-class-data") === true
-}
-
 /** Applies the rule for a removed class to a group in which the new build has no class. */
 async function checkVacated(
   connection: Connection,
-  { group, replicas }: RunningGroup,
+  source: RunningGroup,
   project: ReadonlyArray<ActorClass>,
 ): Promise<void> {
-  const types = [...new Set(replicas.flatMap(classesOf))]
+  const [{ group, replicas }, types] = [source, hostedClassesOf(source)]
   if (replicas.length > 0 && !acceptsRemoval()) {
     const census = await takeClassCensus(
       { connection, group },
@@ -73,8 +56,4 @@ async function checkVacated(
   printStderr(
     `Warning: this build has no class in group ${group}, so no replica will serve that group, and backups will leave it out. Its logs and files stay.`,
   )
-}
-
-function classesOf({ shapes }: RunningGroup["replicas"][number]): ReadonlyArray<string> {
-  return shapes.map(({ type }) => type)
 }

@@ -11,7 +11,7 @@ import { checkClassShapes, checkReturningClass, removalRefusalOf, takeClassCensu
 import { activeBuildIdsOf } from "../deployment/readiness.ts"
 import { hasMessaging } from "../manifest/links.ts"
 import { type GroupUpgrade, leavingClassesOf, refusal } from "./plan.ts"
-import { acceptsRemoval } from "./moved-classes.ts"
+import { acceptsRemoval } from "../deployment/class-moves.ts"
 
 /**
  * Throws a `Failure` if the new actor classes would misread or strand existing data. Compares them with the fields that
