@@ -34,12 +34,9 @@ export interface ActorContext<Event = unknown> {
    * deduplicate.
    */
   readonly id: string
-  /**
-   * Returns a random number in [0, 1). Every replica computes the same number, so do not use it for secrets
-   * or tokens.
-   */
+  /** Returns a random number in [0, 1), which no caller can predict. Every replica computes the same number. */
   random(): number
-  /** Returns a version 4 UUID. Every replica computes the same UUID, so do not use it as a secret. */
+  /** Returns a version 4 UUID, which no caller can predict. Every replica computes the same UUID. */
   uuid(): string
   /**
    * Logs a message with fields, such as `context.log.info("paid", { amount })`. Each line carries the class, the

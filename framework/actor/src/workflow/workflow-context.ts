@@ -21,9 +21,9 @@ export interface WorkflowContext {
   readonly callerName: string | undefined
   /** Logs a line, also in an effect. A replay logs nothing. */
   readonly log: ActorLogger
-  /** Returns a random number in [0, 1). Every replica and every replay computes the same number. */
+  /** Returns a random number in [0, 1), which no caller can predict. Every replica and every replay computes the same number. */
   random(): number
-  /** Returns a version 4 UUID. Every replica and every replay computes the same UUID. */
+  /** Returns a version 4 UUID, which no caller can predict. Every replica and every replay computes the same UUID. */
   uuid(): string
   /**
    * Returns the methods of an actor in this group or a linked one. Each call is a step that executes exactly once,
