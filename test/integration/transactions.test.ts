@@ -34,7 +34,7 @@ class Account {
   add(amount: number, context: ActorContext<string>): number {
     context.emit(`${context.key} ${amount}`)
     context.send(Account, context.key, { after: 1 }).note(`by ${context.callerName}`)
-    if (Number.isNaN(amount)) throw new TypeError("no amount")
+    if (!Number.isFinite(amount)) throw new TypeError("no amount")
     if (this.balance + amount < 0) throw new ActorError("Overdrawn")
     return (this.balance += amount)
   }
@@ -264,7 +264,7 @@ it("a trace shows each call once for each replica, below its caller", async () =
     "Teller/book > Account/add": 3,
     "Teller/book > Account/add > Overdrawn": 3,
   })
-  expect(await traced(Number.NaN)).toEqual({
+  expect(await traced(Infinity)).toEqual({
     "Order/pay > TypeError > !": 3,
     "Order/pay > Teller/book > TypeError > !": 3,
     "Teller/book > Account/add > TypeError > !": 3,

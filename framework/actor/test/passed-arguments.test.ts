@@ -34,7 +34,7 @@ const conflict = { detail: expect.stringContaining("was used for another call") 
 /** Returns the bytes that a typed client sends under the key `k`. */
 function bytesFor(name: string, argument: unknown): Promise<Buffer> {
   const methods = createClientMethods(definition, "ada", async (_, args) => Buffer.from(bytesOf(args)), "k")
-  return methods[name]!(argument)
+  return Object(methods)[name](argument)
 }
 
 function sender(stage = new Stage("guarded", Account)) {
