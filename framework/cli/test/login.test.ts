@@ -57,6 +57,7 @@ describe("a server configured from a manifest", { timeout: 60_000 }, () => {
       LOCKSTEP_SERVERS: r0.servers.join(),
       LOCKSTEP_REPLICA: "r0",
       LOCKSTEP_MODULE: join(service, "test/actors.mjs"),
+      LOCKSTEP_DATA_DIR: closed.project.path("r0"),
       LOCKSTEP_KEY_FILE: r0.keyFile,
       LOCKSTEP_TLS_CA_FILE: tls.caFile,
       LOCKSTEP_TLS_CERT_FILE: tls.certFile,
