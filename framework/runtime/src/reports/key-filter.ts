@@ -27,6 +27,7 @@ export function hideKeysInReport(report: ReplicaReport): ReplicaReport {
     salvages: report.salvages.map(hideKeysIn),
     partitions: report.partitions.map((one) =>
       Object.assign(hideKeysIn(one), {
+        halted: one.halted && hideKeysIn(one.halted),
         stuck: one.stuck && hideKeysIn(one.stuck),
         quarantine: one.quarantine?.map(hideKeysIn),
       }),

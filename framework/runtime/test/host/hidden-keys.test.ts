@@ -63,11 +63,12 @@ describe("the filter of keys", () => {
     )
   })
 
-  it("hides the keys of a report's salvages, stuck call and quarantine", () => {
+  it("hides the keys of a report's salvages, halt, stuck call and quarantine", () => {
     const call = { type: "User", key: KEY, member: "count" }
     const partition = {
       partition: 0,
       waits: `User(${JSON.stringify(KEY)}) is damaged`,
+      halted: { detail: `User(${JSON.stringify(KEY)}) is damaged` },
       stuck: call,
       quarantine: [call],
     }
