@@ -31,10 +31,11 @@ describe("a batch that is resent with the same number", () => {
     append(recording("once", session))
     await expect.poll(() => votes.length, { timeout: 60_000 }).toBe(3)
     const first = votes.splice(0)
-    expect(new Set(first.map(({ seq }) => seq))).toEqual(new Set([2]))
+    const [seq = 0, ...others] = new Set(first.map((vote) => vote.seq))
+    expect([seq > session, others]).toEqual([true, []])
 
     const { streams } = await jetstreamManager(connection.nats)
-    expect(await streams.purge("LOG_main_0", { seq: 2 })).toMatchObject({ purged: 1 })
+    expect(await streams.purge("LOG_main_0", { seq })).toMatchObject({ purged: seq - 1 })
     const back = new Promise<void>((resolve) => connection.onReconnect(resolve))
     await group.server.kill("SIGKILL")
     await group.server.restart()

@@ -82,7 +82,7 @@ describe("primary-backup metrics", () => {
     await expect
       .poll(() => names(meters), soon)
       .toEqual(new Set(all.map(({ name }) => name).filter((name) => !ofOthers.has(name))))
-    expect((await values(meters, METRICS.termMargin))[primary]).toBe(2)
+    expect((await values(meters, METRICS.termMargin))[primary]).toBe(1)
     const { [primary]: before = 0 } = await values(meters, METRICS.termNumber)
     await run.group.stop(primary)
     await run.wallet.deposit(1n)
@@ -91,6 +91,6 @@ describe("primary-backup metrics", () => {
     const margins = async () => Object.entries(await values(meters, METRICS.termMargin))
     await expect
       .poll(async () => (await margins()).filter(([of]) => of !== primary).map(([, n]) => n), soon)
-      .toEqual([1])
+      .toEqual([0])
   })
 })

@@ -103,13 +103,14 @@ describe("a host", () => {
     await using r0 = await start("r0", { onEvent: (event) => events.push(event) })
     await using connection = await openConnection({ servers: server.url, name: "vandal" })
     await caughtUp([r0])
+    await expect.poll(() => r0.status[1]?.applied, soon).toBe(1) // the partition's secret
     await connection.nats.request(`$JS.API.STREAM.DELETE.LOG_${group}_1`)
     await using r1 = await start("r1")
     await expect.poll(() => r0.live, soon).toBe(false)
     expect(r1.live).toBe(true)
     expect(r0.status.map(({ halted }) => halted?.reason)).toEqual([undefined, "log-recreated"])
     const halted = events.filter(({ event }) => event === "halted")
-    expect(halted).toMatchObject([{ partition: 1, reason: "log-recreated", applied: 0 }])
+    expect(halted).toMatchObject([{ partition: 1, reason: "log-recreated", applied: 1 }])
   })
 })
 
