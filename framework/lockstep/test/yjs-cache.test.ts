@@ -92,8 +92,7 @@ function follow(steps: History): { readonly werePendingAtBoth: boolean } {
     if (afterwards === "join") me.join(other)
     if (afterwards === "restart") me.document = CrdtDocument.decode(me.row)
     if (afterwards === "edit") records.push(me.run(({ content }) => change(content.doc, own, "own")))
-    if (afterwards === "fail")
-      expect(() => me.run((page) => failAfter(page, arrivals.at(-1)?.update))).toThrow("failed")
+    if (afterwards === "fail") failAfter(me, arrivals.at(-1)?.update ?? update)
     isPending[site] = compare(me)
     werePendingAtBoth ||= isPending.every(Boolean)
   }
@@ -106,14 +105,14 @@ function follow(steps: History): { readonly werePendingAtBoth: boolean } {
 function withUpdates(steps: History): ReadonlyArray<History[number] & { readonly update: Uint8Array }> {
   const docs = [1, 2, 3].map((clientID) => Object.assign(new Doc(), { clientID }))
   return steps.flatMap((step, i) => {
-    const [doc = new Doc(), source] = [docs[step.author], docs[step.readsFrom]]
+    const [doc, source] = [docs[step.author] ?? new Doc(), docs.at(step.readsFrom)]
     if (source !== undefined) applyUpdate(doc, encodeStateAsUpdate(source))
     const updates: Array<Uint8Array> = []
     const listener = doc.on("update", (update) => updates.push(update))
     // Long enough that a site sometimes replaces its updates with a state.
     change(doc, step.edit, `<${i}>`.repeat(step.arrival % 2 === 0 ? 1 : 60))
     doc.off("update", listener)
-    return updates.map((update) => ({ ...step, update }))
+    return updates.length === 0 ? [] : { ...step, update: mergeUpdates(updates) }
   })
 }
 
@@ -129,9 +128,12 @@ function change(doc: Doc, { kind, place }: Edit, word: string): void {
   else map.set(key, word)
 }
 
-function failAfter({ content }: Page, update: Uint8Array | undefined): never {
-  if (update !== undefined) applyUpdate(content.doc, update)
-  throw new Error("failed")
+function failAfter(site: Peer<Page>, update: Uint8Array): void {
+  const command = ({ content }: Page): never => {
+    applyUpdate(content.doc, update)
+    throw new Error("failed")
+  }
+  expect(() => site.run(command)).toThrow("failed")
 }
 
 /** Compares a site's cached document with one from its row. Returns whether updates wait for earlier ones. */

@@ -1,4 +1,4 @@
-import { CLIENT_CAPABILITY_MARKS, ClientId, encodeVote, type ReplicaId, SESSION_LIMITS } from "@lockstep/core"
+import { CLIENT_CAPABILITY_MARKS, ClientId, encodeVote, ReplicaId, SESSION_LIMITS } from "@lockstep/core"
 import { decode, encode } from "@lockstep/core/codec"
 import { primaryBackup } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
@@ -42,7 +42,7 @@ function retried(cluster: Cluster, call: Call): Call {
 describe("a multiMaster replica that has evicted a command's session", () => {
   function start(): { readonly cluster: Cluster; readonly home: ReplicaId } {
     const cluster = baskets({ ...OPTIONS, checkpointEveryBatches: 1 })
-    const home = cluster.names[0] as ReplicaId // there are three
+    const home = ReplicaId("r0")
     turnTo(cluster, home)
     heal(cluster)
     ask(cluster, "add", "a", 0)
