@@ -34,8 +34,8 @@ describe("earlier execution rules", () => {
   const today = within(/^(framework|services)\/[^/]+\/src\/(?!.*earlier\/)/)
 
   it("are told apart by their numbers only in the folders named earlier", () => {
-    const version = String.raw`([sS]emantics\w*|versionOf|earlierRules|[rR]ules\.version)`
-    const compared = new RegExp(String.raw`\b\w*${version}\b[^&|,;{]*?([<>]=?|[!=]==) *\d|\.earlierRules\b`)
+    const version = String.raw`([sS]emantics\w*|[rR]ules\.version)`
+    const compared = new RegExp(String.raw`\b\w*${version}\b[^&|,;{]*?([<>]=?|[!=]==) *\d`)
     expect(today.flatMap((file) => file.matching(compared))).toEqual([])
   })
 

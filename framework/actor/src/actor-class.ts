@@ -1,4 +1,4 @@
-import { type Mode, type ValueClasses, LEGACY_FORM, type ValueForm } from "@lockstep/core"
+import { type Mode, type ValueClasses, LEGACY_FORM, SEMANTICS_VERSION, type ValueForm } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { ContextParameterClassification } from "./context-usage.ts"
 import type { Migration } from "./migration.ts"
@@ -56,12 +56,13 @@ export interface ActorDefinition {
   /** Whether the start of a run, or the idempotency key of a failed command, leaves a new actor behind. */
   readonly isCreatedByRunsAndKeys: boolean
   readonly siteRules: SiteRules
-  /** The version of the execution rules, if this is the class as an earlier version sees it. Only `earlier/` reads it. */
-  readonly earlierRules?: number
+  /** The version of the execution rules that see the class in this form. */
+  readonly semantics: number
 }
 
 /** The parts of a definition that no class can choose. `earlier/defaults.ts` has their values for old log entries. */
 export const FIXED_OPTIONS = {
+  semantics: SEMANTICS_VERSION,
   sentBytesMax: 64 * 1024 * 1024,
   archivesKeys: true,
   evictsKeys: false,

@@ -181,6 +181,7 @@ export function argumentTypeProblem(
 export function notANumberProblem(member: ActorMethod, args: ReadonlyArray<unknown>): string | undefined {
   if (member.args !== undefined || member.acceptsNaN === true) return undefined
   for (let i = 0; i < args.length; i++) {
+    if (typeof args[i] !== "object" && !Number.isNaN(args[i])) continue // most arguments are such scalars
     const found = findNotANumber(args[i], 0)
     if (found === "too deep") return undefined // the encoder refuses it
     if (found !== undefined)

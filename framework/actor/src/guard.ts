@@ -68,7 +68,7 @@ export const determinismGuard = {
 
   enter(where: DescribeCommand, sources?: Ambient, rules?: ReadRules): void {
     restoreFakeClock ??= suspendFakeClock() // fakes would hide the wrappers
-    guardedPromises.watch()
+    if (!guardedPromises.isWatching) guardedPromises.watch()
     running = where
     if (ambient !== sources) ambient = sources
     if (readRules !== rules) readRules = rules

@@ -48,10 +48,10 @@ export class Membrane implements ProxyHandler<object> {
       name,
       this.wrap(value),
     ])
-    const [{ actorClass }, views] = [this.definition, Object.fromEntries(fields)]
+    const { actorClass } = this.definition
     const instance: object = hasPrivateMethods(actorClass)
-      ? actorFromFields(this.definition, views)
-      : Object.create(actorClass.prototype, Object.getOwnPropertyDescriptors(views)) // the constructor may be slow
+      ? actorFromFields(this.definition, Object.fromEntries(fields))
+      : withoutConstructor(actorClass.prototype, fields)
     this.expectUnchanged(() => {
       const names = Reflect.ownKeys(instance)
       return (
@@ -245,6 +245,16 @@ export class Membrane implements ProxyHandler<object> {
 
 /** Ends code that needs the real actor. It is no fault of that code, so nobody reports it. */
 export const VIEW_ABORTED = new TypeError("this view of the actor is read-only")
+
+/** Returns an instance with these fields. Its constructor does not run, because it may be slow. */
+function withoutConstructor(prototype: object, fields: ReadonlyArray<readonly [string, unknown]>): object {
+  const instance = Object.create(prototype)
+  for (const [name, value] of fields)
+    if (name in prototype)
+      Object.defineProperty(instance, name, { value, writable: true, enumerable: true, configurable: true })
+    else instance[name] = value
+  return instance
+}
 
 /** A proxy must report a frozen object's own values, so it could not return views of them. */
 function unfrozen(container: object): object {

@@ -5,6 +5,7 @@ export class PromiseCounter {
   created = 0
   /** Those that continue another promise, as after `await` or `.then`. */
   chained = 0
+  isWatching = false
   readonly #isCounted: () => boolean
   #stop: Function | undefined
 
@@ -14,9 +15,9 @@ export class PromiseCounter {
 
   /** Counts until the running synchronous code has ended. A batch thus installs one hook, and other code pays nothing. */
   watch(): void {
-    if (this.#stop !== undefined) return
     void Promise.resolve().then(this.#end)
     this.#stop = v8.promiseHooks.onInit(this.#count)
+    this.isWatching = true
   }
 
   readonly #count = (_: Promise<unknown>, parent: Promise<unknown> | undefined): void => {
@@ -27,6 +28,6 @@ export class PromiseCounter {
 
   readonly #end = (): void => {
     this.#stop?.()
-    this.#stop = undefined
+    this.isWatching = false
   }
 }

@@ -45,7 +45,7 @@ describe("an override", () => {
     const Savings = chainOf([options], [{}], [{ allow: undefined }])
     expect(grant(Savings, -5)).toMatchObject({ detail: expect.stringContaining(reason) })
     for (const semantics of [2, 3, 4]) expect(grant(Savings, -5, semantics)).toEqual(returned(-5))
-    expect(classUnder(2, defineActor(Savings)).earlierRules).toBe(2)
+    expect(classUnder(2, defineActor(Savings)).semantics).toBe(2)
   })
 
   it("restricts the listing of keys from rules 5 on", () => {

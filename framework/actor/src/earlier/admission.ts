@@ -21,13 +21,12 @@ import { argumentsOf } from "../idempotency.ts"
 import { hasInstanceIndexesArgument } from "../rehydrate.ts"
 import { FrozenActor } from "../row.ts"
 import { validateArgumentsAtReplica, type ValidationOptions } from "../validation/enforcement.ts"
-import { versionOf } from "./class-view.ts"
 
 /** A state machine's admission, which also makes the checks of earlier execution rules, in their order. */
 export class ReplayingAdmission extends Admission {
   /** Up to version 4, the rate limit precedes the check of the actor's partition. */
   override screen(call: ArrivingCall): Refusal | undefined {
-    if (call.definition === undefined || versionOf(call.definition) >= 5) return super.screen(call)
+    if (call.definition === undefined || call.definition.semantics >= 5) return super.screen(call)
     const exceeded = call.throttle?.(call.caller)
     const ownership = exceeded === undefined ? call.ownership : undefined
     return super.screen({ ...call, ownership, throttle: () => exceeded })
@@ -44,7 +43,7 @@ export class ReplayingAdmission extends Admission {
     origin: CallOrigin,
     keysOf: () => ActorKeys,
   ): Refusal | Uint8Array {
-    if (versionOf(method.definition) <= 4) return refusal
+    if (method.definition.semantics <= 4) return refusal
     const isFinal = refusal.reason === "Moved" && !readsMoved(origin.caller)
     const given = isFinal ? new Refusal("InvalidArgument", refusal.detail) : refusal
     const answer = super.answerRefused(given, method, args, origin, keysOf)
@@ -61,7 +60,7 @@ export class ReplayingAdmission extends Admission {
     origin: CallOrigin,
     form?: ValueForm,
   ): SentCall | Refusal {
-    const version = versionOf(method.definition)
+    const version = method.definition.semantics
     const backlogged = version <= 3 ? backlogRefusalOf(method.member, origin) : undefined
     const sent = backlogged ?? super.read(method, args, origin, form)
     if (version > 5 || sent instanceof Refusal) return sent
@@ -79,20 +78,20 @@ export class ReplayingAdmission extends Admission {
     keys: ActorKeys | undefined,
     origin: CallOrigin,
   ): Refusal | Uint8Array | undefined {
-    if (versionOf(method.definition) <= 4 && actor instanceof FrozenActor)
+    if (method.definition.semantics <= 4 && actor instanceof FrozenActor)
       return new Refusal("StateUnsupported", actor.reason)
     return super.decide(method, sent, actor, keys, origin)
   }
 
   /** Version 2 applies no schemas. Up to version 5, every call skips the checks that stored arguments skip. */
   override validate(method: CalledMethod, args: Array<unknown>, origin?: CallOrigin): Refusal | undefined {
-    const version = versionOf(method.definition)
+    const version = method.definition.semantics
     return version <= 2 ? undefined : super.validate(method, args, version <= 5 ? undefined : origin)
   }
 
   /** Version 2 forgets the key of a call that it has refused after running it, although the changes stay. */
   override remembers(method: CalledMethod, outcome: Uint8Array): boolean {
-    if (versionOf(method.definition) > 2) return super.remembers(method, outcome)
+    if (method.definition.semantics > 2) return super.remembers(method, outcome)
     return !isRolledBackOutcome(outcome) && isOutcomeOfExecutedCommand(outcome)
   }
 
@@ -102,7 +101,7 @@ export class ReplayingAdmission extends Admission {
     args: ReadonlyArray<unknown>,
     digest: string,
   ): boolean {
-    return versionOf(method.definition) > 3 && super.addsOnlyDefaults(method, args, digest)
+    return method.definition.semantics > 3 && super.addsOnlyDefaults(method, args, digest)
   }
 
   /** Up to version 3, a stored call's instances do not survive a new parameter, and a refusal lists no issues. */
@@ -111,7 +110,7 @@ export class ReplayingAdmission extends Admission {
     args: Array<unknown>,
     how: ValidationOptions,
   ): string | undefined {
-    if (versionOf(method.definition) > 3) return super.argumentsProblemOf(method, args, how)
+    if (method.definition.semantics > 3) return super.argumentsProblemOf(method, args, how)
     const problem = validateArgumentsAtReplica(method.member, args, {
       endsWithIndexes: hasInstanceIndexesArgument,
     })

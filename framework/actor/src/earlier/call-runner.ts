@@ -23,7 +23,7 @@ export class ReplayingCallRunner extends CallRunner {
     position: CommandPosition,
   ): boolean {
     const { definition, member } = target
-    if (definition.earlierRules === undefined || this.isChecked) {
+    if (definition.semantics > 5 || this.isChecked) {
       resident.undo = undefined
       return super.run(writer, target, resident, command, args, position)
     }

@@ -21,16 +21,11 @@ export function classUnder(
     .getOrInsertComputed(version, () => ({
       ...withDefaultsOf(version, definition),
       members: earlierMembersOf(definition, version),
-      earlierRules: version,
+      semantics: version,
     }))
 }
 
 const views = new WeakMap<ActorDefinition, Map<number, ActorDefinition>>()
-
-/** Returns the version of the execution rules of a class that `classUnder` has returned. */
-export function versionOf({ earlierRules = SEMANTICS_VERSION }: ActorDefinition): number {
-  return earlierRules
-}
 
 /** Returns the first version that knows all of a class's options. Older entries execute the class under that one. */
 function firstVersionOf(definition: ActorDefinition): number {
@@ -59,7 +54,7 @@ function startWithoutSchemas(...args: Array<unknown>): string {
 
 /** Returns a method of another class as a sender sees it. */
 export function methodSeenBy(sender: ActorDefinition, member: ActorMethod): ActorMethod {
-  return methodAt(versionOf(sender), member)
+  return methodAt(sender.semantics, member)
 }
 
 /** Returns a method as a run's rules read it. */
@@ -84,5 +79,5 @@ const methodViews = new WeakMap<ActorMethod, ActorMethod>()
 /** Whether a class has the built-in method of this name at an entry of version `semantics`. */
 export function hasBuiltIn(semantics: number, definition: ActorDefinition, name: string): boolean {
   if (name === "lockstep/state") return semantics >= 4
-  return name !== "lockstep/values" || versionOf(definition) >= 5
+  return name !== "lockstep/values" || definition.semantics >= 5
 }

@@ -5,7 +5,6 @@ import type { CommandPosition } from "../context.ts"
 import type { Ambient } from "../guard.ts"
 import { ActorMethodInvoker, writeResult } from "../invoker.ts"
 import { UserCodeFailure, type UserCodeSite } from "../user-code.ts"
-import { versionOf } from "./class-view.ts"
 
 /** A state machine's invoker, which also supplies the context, clock and errors of earlier execution rules. */
 export class ReplayingInvoker extends ActorMethodInvoker {
@@ -17,7 +16,7 @@ export class ReplayingInvoker extends ActorMethodInvoker {
     position: CommandPosition,
     failure: UserCodeFailure,
   ): void {
-    if (versionOf(method.definition) > 3) return super.writeFailure(writer, method, key, position, failure)
+    if (method.definition.semantics > 3) return super.writeFailure(writer, method, key, position, failure)
     const [{ error, violation }, start] = [failure, writer.length]
     const isOverflow = error instanceof Error && isStackOverflow(error)
     const thrown = isOverflow ? Object.assign(new Error("the stack overflowed"), { name: error.name }) : error
@@ -27,7 +26,7 @@ export class ReplayingInvoker extends ActorMethodInvoker {
 
   /** Up to version 4, the context cannot be spread. Version 2 passes it to every method that has schemas. */
   protected override passContext(method: CalledMethod, args: Array<unknown>): void {
-    const [{ member }, version] = [method, versionOf(method.definition)]
+    const [{ member }, version] = [method, method.definition.semantics]
     if (version > 4) super.passContext(method, args)
     else if (needsContextArgument(member, args) || (version <= 2 && member.args !== undefined))
       args.push(this.context)
@@ -35,7 +34,7 @@ export class ReplayingInvoker extends ActorMethodInvoker {
 
   /** Up to version 3, `Date.now` and `Math.random` throw. */
   protected override ambientOf(method: CalledMethod): Ambient | undefined {
-    return versionOf(method.definition) > 3 ? super.ambientOf(method) : undefined
+    return method.definition.semantics > 3 ? super.ambientOf(method) : undefined
   }
 
   /** Up to version 3, the getters of a result run after the command has ended, and without the guard. */
@@ -45,7 +44,7 @@ export class ReplayingInvoker extends ActorMethodInvoker {
     value: unknown,
     form: ValueForm | undefined,
   ): ReturnType<typeof writeResult> | UserCodeFailure {
-    if (versionOf(method.definition) > 3) return super.writeResult(writer, method, value, form)
+    if (method.definition.semantics > 3) return super.writeResult(writer, method, value, form)
     this.context.end()
     try {
       return writeResult(writer, value, form)
@@ -56,6 +55,6 @@ export class ReplayingInvoker extends ActorMethodInvoker {
 
   /** Up to version 3, the getters of an error run without the guard too. */
   protected override errorSiteOf(method: CalledMethod, key: string, position: CommandPosition): UserCodeSite {
-    return { ...super.errorSiteOf(method, key, position), isDeterministic: versionOf(method.definition) > 3 }
+    return { ...super.errorSiteOf(method, key, position), isDeterministic: method.definition.semantics > 3 }
   }
 }

@@ -1,7 +1,6 @@
 import { type ByteWriter, downgradeOutcome, isOutdatedClient } from "@lockstep/core"
 import type { CalledMethod } from "../admission.ts"
 import { KEYS_METHOD } from "../key-listing.ts"
-import { versionOf } from "./class-view.ts"
 
 /** Converts the last outcome in `writer`, which begins at `start`. `method` is a string if no class has it. */
 export type OutcomeFilter = (writer: ByteWriter, start: number, method: CalledMethod | string) => void
@@ -13,11 +12,11 @@ export function outcomeFilterOf(semantics: number, client: string): OutcomeFilte
     downgradeOutcome(writer, start, {
       client,
       isListing: typeof method === "object" && method.member === KEYS_METHOD,
-      hasDetailedOutcomes: typeof method === "string" || versionOf(method.definition) > 2,
+      hasDetailedOutcomes: typeof method === "string" || method.definition.semantics > 2,
     })
 }
 
 /** Whether a message that the gate refuses has an outcome. Without one, a step takes the refusal for a thrown error. */
 export function answersRefusedMessages({ definition }: CalledMethod): boolean {
-  return versionOf(definition) >= 5
+  return definition.semantics >= 5
 }
