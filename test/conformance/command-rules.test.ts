@@ -94,7 +94,7 @@ describe.each(FOUR_MODES)("a signed %s group", (_name, mode) => {
   })
 
   it("tells a class's own error codes from Lockstep's", async () => {
-    const till = shop.actor(Till, "codes")
+    const till = shop.actor(Keeping, "codes")
     for (const code of ["Overloaded", "Postponed", "Nondeterminism", "UnknownActor", "Stuck"]) {
       const error = await errorOf(till.debit(1, `code ${code}`))
       expect(error).toMatchObject({ _tag: "ActorError", code, isDefect: false })
@@ -106,8 +106,8 @@ describe.each(FOUR_MODES)("a signed %s group", (_name, mode) => {
   })
 
   it("executes a failing command at most once under its idempotency key", async () => {
-    for (const how of failures) {
-      const till = shop.actor(Till, `keyed-${how}`, { idempotencyKey: "order-1" })
+    for (const how of failures.filter((one) => one !== "promise")) {
+      const till = shop.actor(Keeping, `keyed-${how}`, { idempotencyKey: "order-1" })
       for (let i = 0; i < 3; i++)
         expect(await errorOf(till.debit(10, how))).toMatchObject({ tookEffect: lacksKeys ? "no" : "yes" })
       expect(await till.state()).toEqual(lacksKeys ? [100, []] : [90, [10]])

@@ -120,7 +120,7 @@ it("a state machine reports the rejections of its other code, and an effect's at
   class Order {
     isReady = !isHosted || reject("constructor");
 
-    @Workflow()
+    @Workflow({ onFailure: "fail" })
     *place(context: WorkflowContext): Steps<unknown> {
       reject("workflow")
       yield* context.until(() => reject("condition"))

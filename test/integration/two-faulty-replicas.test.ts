@@ -42,7 +42,7 @@ it("with two faulty replicas of three, a call fails with the missing or conflict
   const said = undecided.testimonies.map(({ replica, outcome }) => [replica, outcome] as const)
   expect(Object.fromEntries(said)).toEqual({
     r0: { _tag: "Returned", value: 101 },
-    r1: { _tag: "Threw", code: "Broken", data: { place: 100 } },
+    r1: { _tag: "Threw", code: "Broken", data: { place: 100 }, isUndone: true },
     r2: { _tag: "Returned", value: 100 },
   })
 })

@@ -8,7 +8,7 @@ import {
   type WorkflowContext,
 } from "lockstep"
 import { expect, it } from "vitest"
-import { changedDefaultsOf } from "../src/earlier/changed-defaults.ts"
+import { changedDefaultsOf } from "../src/upgrade/earlier/changed-defaults.ts"
 
 @Replicated({ name: "Login", messaging: true })
 class Login {

@@ -1,6 +1,6 @@
 import { type ActorDefinition, type ActorMethod, defineActor, listsCallers } from "@lockstep/actor"
 import type { ReplicationMode } from "@lockstep/replication"
-import type { GroupUpgrade } from "../upgrade/plan.ts"
+import type { GroupUpgrade } from "../plan.ts"
 
 /**
  * Returns one line for each class and default whose behaviour changes, if a replica of the group still runs Lockstep
