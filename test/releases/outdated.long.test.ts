@@ -4,10 +4,12 @@ import { type Class, classesOf, settle, writeClasses } from "./archive.ts"
 import { buildEarlierPackage } from "./earlier-package.ts"
 import { Project, REPLICAS, type Replicas } from "./project.ts"
 
-// Only the previous release may run beside today's. These tests run the real 0.2.0, which is one release too old.
+// Only the previous release may run beside today's. These tests run the real 0.2.0, which is one release too old,
+// and the real 0.3.0.
 
 await buildPackage()
 const OUTDATED = await buildEarlierPackage("dda75853")
+const PREVIOUS = await buildEarlierPackage("d484efd3")
 
 const soon = { timeout: 60_000, interval: 100 }
 
@@ -17,10 +19,29 @@ const NOTE_IN_STATE = "Object(z: 1, a: Buffer(2, 3))"
 
 describe.each([
   { mode: "stateMachine", path: ["signed", "shop"], reads: "eventual", needsTwo: true },
-  { mode: "primaryBackup", path: ["signed", "bank"], reads: { maxStalenessMs: 60_000 }, needsTwo: false },
+  { mode: "primaryBackup", path: ["signed", "bank"], reads: { maxStalenessMs: 60_000 }, needsTwo: true },
   { mode: "multiMaster", path: ["modes", "sites"], reads: "eventual", needsTwo: false },
   { mode: "leaderless", path: ["modes", "quorums"], reads: "eventual", needsTwo: true },
 ] as const)("$mode", ({ mode, path, reads, needsTwo }) => {
+  it("serves clients of both versions at each step of a rolling upgrade from 0.3.0", async () => {
+    await using today = new Version(PACKAGE, path)
+    await using previous = new Version(PREVIOUS, path, today.path("data"))
+    await today.startServer()
+    previous.servers = today.servers
+    const running = REPLICAS.map((replica) => previous.start(replica))
+    await Promise.all(running.map((one) => one.ready()))
+    let total = 0
+    for (const [index, replica] of REPLICAS.entries()) {
+      await running[index]?.end("SIGTERM")
+      await today.start(replica).ready()
+      for (const version of [previous, today]) {
+        const client = await version.client()
+        expect(await settle(client, client.actor(version.Class, "a").add(1, "note"))).toBe(++total)
+        if (mode === "multiMaster") await client.converged()
+      }
+    }
+  })
+
   it("refuses every call of a client of 0.2.0, and executes none", async () => {
     await using today = new Version(PACKAGE, path)
     await using old = new Version(OUTDATED, path)
