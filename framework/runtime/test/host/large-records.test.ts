@@ -8,7 +8,11 @@ import { expect, it, vi } from "vitest"
 vi.setConfig({ testTimeout: 60_000 })
 const soon = { timeout: 60_000 }
 
-@Replicated({ name: "test/Notes", version: 1, mode: primaryBackup({ replication: "synchronous" }) })
+@Replicated({
+  name: "test/Notes",
+  version: 1,
+  mode: primaryBackup({ replication: "synchronous", inSyncMin: 1 }),
+})
 class Notes {
   texts: Array<string> = []
 
