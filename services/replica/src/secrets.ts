@@ -6,8 +6,9 @@ import { decodeTextFile } from "./text.ts"
 export type Secrets = Readonly<Record<string, string>>
 
 const BYTES_MAX = 64 * 1024
-/** A shorter text occurs by chance, and hiding it would garble the logs. */
-const HIDDEN_LENGTH_MIN = 8
+/** A shorter text occurs by chance, so it is hidden only as a whole word. */
+const LONG_LENGTH_MIN = 8
+const JSON_STRING = /"(?:[^"\\]|\\.)*"/g
 
 /** Sets secret variables from their files, and hides their values in everything that this process logs. */
 export function loadSecrets(folder: string, names: ReadonlyArray<string>): void {
@@ -57,19 +58,39 @@ function hideInLogs(secrets: Secrets): void {
 
 /** Returns a function that replaces each secret in a text with `[secret NAME]`. */
 export function secretFilterOf(secrets: Secrets): (text: string) => string {
-  const replacements = Object.entries(secrets)
-    .flatMap(([name, value]) => Array.from(formsOf(value), (form) => ({ form, name })))
-    .toSorted((a, b) => b.form.length - a.form.length) // one secret may contain another
+  const names = new Map(
+    Object.entries(secrets).flatMap(([name, value]) => formsOf(value).map((form) => [form, name] as const)),
+  )
+  if (names.size === 0) return (text) => text
+  const forms = [...names.keys()].toSorted((a, b) => b.length - a.length) // one secret may contain another
+  const pattern = new RegExp(forms.map(patternOf).join("|"), "g")
   return (text) =>
-    replacements.reduce((rest, { form, name }) => rest.replaceAll(form, `[secret ${name}]`), text)
+    text.replace(pattern, (form: string, index: number) =>
+      form.length < LONG_LENGTH_MIN && isJsonSyntax(text, index) ? form : `[secret ${names.get(form)}]`,
+    )
 }
 
-/** Returns a secret, its lines and a URL's password: each as it is, as in JSON, and as in a URL. */
-function formsOf(value: string): ReadonlySet<string> {
-  const parts = [value, ...value.split("\n").map((line) => line.trim()), URL.parse(value)?.password ?? ""]
-  return new Set(
-    parts
-      .filter(({ length }) => length >= HIDDEN_LENGTH_MIN)
-      .flatMap((part) => [part, JSON.stringify(part).slice(1, -1), encodeURIComponent(part)]),
+/** Returns a secret, its long lines and a URL's password: each as it is, as in JSON, and as in a URL. */
+function formsOf(value: string): ReadonlyArray<string> {
+  const lines = value.split("\n").map((line) => line.trim())
+  return [
+    value,
+    URL.parse(value)?.password ?? "",
+    ...lines.filter(({ length }) => length >= LONG_LENGTH_MIN),
+  ].flatMap((part) =>
+    part === "" ? [] : [part, JSON.stringify(part).slice(1, -1), encodeURIComponent(part)],
   )
+}
+
+/** A word also begins after an escape such as `\n`. */
+function patternOf(form: string): string {
+  const escaped = RegExp.escape(form)
+  return form.length < LONG_LENGTH_MIN
+    ? String.raw`(?<=^|[^a-zA-Z\d\\]|\\[nrt])${escaped}(?![a-zA-Z\d])`
+    : escaped
+}
+
+/** Whether a position lies outside the strings of a JSON log line. A number there equals a short secret only by chance. */
+function isJsonSyntax(text: string, index: number): boolean {
+  return text.startsWith('{"time":') && !text.slice(0, index).replace(JSON_STRING, "").includes('"')
 }

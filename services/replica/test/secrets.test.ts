@@ -31,13 +31,20 @@ it.each([
   [`?key=${encodeURIComponent('a"b/c$&d.e')}`, "?key=[secret A]"],
   ["db://app:open-sesame@db.example refused open-sesame", "[secret URL] refused [secret URL]"],
   ["'first line' + 'second line'", "'[secret PEM]' + '[secret PEM]'"],
-  ["seq 1234", "seq 1234"],
+  ["pin 1234, seq 51234 and 12345", "pin [secret PIN], seq 51234 and 12345"],
+  [
+    '{"time":"","seq":1234,"error":"pin:\\n1234"}\n',
+    '{"time":"","seq":1234,"error":"pin:\\n[secret PIN]"}\n',
+  ],
+  ["the password a+b is wrong", "the password [secret SHORT] is wrong"],
 ])("a log shows %s as %s", (text, shown) => {
   const secrets = {
     A: 'a"b/c$&d.e',
     URL: "db://app:open-sesame@db.example",
     PEM: "first line\nsecond line",
     PIN: "1234",
+    SHORT: "db://app:a+b@db.example",
+    WORD: "secret",
   }
   expect(secretFilterOf(secrets)(text)).toBe(shown)
 })

@@ -18,7 +18,7 @@ import type { HostOptions } from "./host-options.ts"
 export function environmentOf(
   options: HostOptions,
   connection: Connection,
-  { isDevelopment }: GroupDescriptor,
+  { isDevelopment }: Pick<GroupDescriptor, "isDevelopment">,
 ): Environment {
   return ownEnvironmentOf(options, connection) ?? (isDevelopment === true ? "development" : "production")
 }

@@ -14,6 +14,17 @@ export function hideKeys(text: string): string {
   return text.replaceAll(QUOTED_KEY, HIDDEN).replaceAll(KEY_IN_RUN_ID, HIDDEN)
 }
 
+/** Removes the keys from an error and its causes, in place, so that it keeps its class. */
+export function hideKeysInError(error: unknown, seen = new Set<unknown>()): unknown {
+  if (!(error instanceof Error) || seen.has(error)) return error
+  for (const name of Object.getOwnPropertyNames(error)) {
+    const value: unknown = Reflect.get(error, name)
+    if (typeof value === "string") Reflect.set(error, name, hideKeys(value))
+    else hideKeysInError(value, seen.add(error))
+  }
+  return error
+}
+
 /** The `message` and `fields` of `context.log` stay as the class has written them. */
 export function hideKeysInEvent(event: HostEvent): HostEvent {
   const hidden = hideKeysIn(event)

@@ -1,3 +1,4 @@
+import { inspect } from "node:util"
 import { Command, type HostEvent, type HostOptions, Replicated, stateMachine } from "lockstep"
 import { describe, expect, it, vi } from "vitest"
 import { HostGroup } from "../../../../test/groups/hosts.ts"
@@ -29,6 +30,35 @@ describe("a replica's events", { timeout: 60_000 }, () => {
     await expect(client.actor(User, KEY).readClock()).rejects.toThrow("Nondeterminism")
     await vi.waitFor(() => expect(errors[0]).toContain(`shop/User(${shown}).readClock`))
   })
+})
+
+let isDamaged = false
+
+@Replicated({ name: "Fragile", version: 1, mode: stateMachine({ faults: 0, faultModel: "crash" }) })
+class Fragile {
+  constructor() {
+    if (isDamaged)
+      throw new Error("no start", { cause: new Error(`User(${JSON.stringify(KEY)}) is damaged`) })
+  }
+
+  @Command()
+  touch(): void {}
+}
+
+it("the error that ends a replica's start shows a key only with traceKeys", { timeout: 60_000 }, async () => {
+  const hosting = {
+    environment: "production",
+    accept: ["single-copy-log"],
+    onEvent: () => undefined,
+  } as const
+  await using group = await HostGroup.start([Fragile], { hosting })
+  await group.stopAll()
+  isDamaged = true
+  const errorWith = (traceKeys: boolean) => group.start("r0", { traceKeys }).then(String, inspect)
+  const hidden = await errorWith(false)
+  expect(hidden).toContain("User(…) is damaged")
+  expect(hidden).not.toContain("example.com")
+  expect(await errorWith(true)).toContain("example.com")
 })
 
 describe("the filter of keys", () => {
