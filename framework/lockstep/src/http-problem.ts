@@ -1,4 +1,5 @@
 import type { ActorError, CommandEffect, InvalidArgument, LockstepError } from "@lockstep/core"
+import { isOfUnkeyedCommand } from "@lockstep/runtime"
 
 /** The body of an HTTP response for a failed call: a problem as defined by RFC 9457. */
 export interface HttpProblem {
@@ -42,7 +43,9 @@ export function httpProblemOf(error: unknown): HttpProblem | undefined {
   const { status, title, detail, retryAfter } = KINDS[name] as ProblemKind // checked above
   const { tookEffect = "no" } = error as Partial<LockstepError> // other errors precede the call
   const { code, data } = name === "ActorError" ? (error as ActorError) : { code: name, data: undefined } // by its tag
-  const text = detail ?? detailOf(error, name)
+  // A request may have had a key that the application has not passed on.
+  const isUnsafe = tookEffect === "unknown" && isOfUnkeyedCommand(error as LockstepError) // by its tag
+  const text = (isUnsafe ? detail?.replace(REPEAT, CHECK_FIRST) : detail) ?? detailOf(error, name)
   return {
     type: `urn:lockstep:problem:${name}`,
     title,
@@ -65,6 +68,9 @@ interface ProblemKind {
 
 const REPEAT =
   "Repeat the request with the same Idempotency-Key. Without a key, check the actor's state first."
+
+const CHECK_FIRST =
+  "The command had no idempotency key, so a repeated request could execute it twice. Check the actor's state first."
 
 const UNREAD_KEY = "Only an earlier request with this Idempotency-Key can have taken effect"
 

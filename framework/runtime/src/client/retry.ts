@@ -1,3 +1,4 @@
+import { hasIdempotencyKey } from "@lockstep/actor"
 import { ActorError, Diverged, LockstepError, NoQuorum, OutcomeUnknown, SessionExpired } from "@lockstep/core"
 import type { CallRequest } from "./pending-call.ts"
 
@@ -30,6 +31,12 @@ const calls = new WeakMap<LockstepError, FailedCall>()
  */
 export function rememberFailedCall(error: LockstepError, sender: CallSender, request: CallRequest): void {
   calls.set(error, { sender, request })
+}
+
+/** Whether the error is known to be that of a command without an idempotency key. */
+export function isOfUnkeyedCommand(error: LockstepError): boolean {
+  const request = calls.get(error)?.request
+  return request?.[0].member.kind === "command" && !hasIdempotencyKey(request[1])
 }
 
 /**
