@@ -106,8 +106,8 @@ export interface ActorMethod {
    * no metadata.
    */
   readonly hints: ReadonlyArray<string | undefined>
-  /** Whether an argument without a schema may hold NaN. Only `earlier/` sets it. */
-  readonly acceptsNaN?: true
+  /** Whether an argument without a schema may hold NaN, or lack its primitive. Only `earlier/` sets it. */
+  readonly acceptsUnusableValues?: true
   readonly implementation: (this: object, ...args: Array<unknown>) => unknown
   /** Set if the method may call other actors. */
   readonly transaction?: TransactionScope | undefined
@@ -118,6 +118,8 @@ export interface ActorMethod {
    * used, because that lacks the properties that only the override knows.
    */
   readonly inherited?: ReadonlyArray<InheritableOption>
+  /** Which of `args` and `returns` an override could not inherit. */
+  readonly uninherited?: ReadonlyArray<string>
   /** Explains each kind of schema that an override could not inherit. */
   readonly warnings?: ReadonlyArray<string>
   /** The method as rules up to 4 read it. A built-in method is the same under all rules. */

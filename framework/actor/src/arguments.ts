@@ -22,7 +22,7 @@ export function encodeArguments(
   member: ActorMethod,
   args: ReadonlyArray<unknown>,
 ): ByteSlice | Promise<ByteSlice> {
-  const problem = notANumberProblem(member, args)
+  const problem = unusableValueProblem(member, args)
   if (problem !== undefined) throw new InvalidArgument(member.target, problem)
   return encodeValidated(member, args)
 }
@@ -51,7 +51,7 @@ export function encodeArgumentsAtReplica(
   use: "message" | "step" | "call",
 ): ByteSlice {
   try {
-    // The callee of a transaction is admitted at once, and refuses NaN under the rules of the entry.
+    // The callee of a transaction is admitted at once, and refuses unusable values under the rules of the entry.
     const encoded = use === "call" ? encodeValidated(member, args) : encodeArguments(member, args)
     if (!(encoded instanceof Promise)) return encoded
     ignoreRejection(encoded)
@@ -175,12 +175,14 @@ export function argumentTypeProblem(
 }
 
 /**
- * Returns an error text for the first argument without a schema that holds NaN or an invalid Date. Every comparison
- * with such a value is false, so it would pass the method's own checks and spoil the state.
+ * Returns an error text for the first argument without a schema that holds NaN or an invalid Date, or that is null or
+ * undefined in place of a primitive. Such a value would pass the method's own comparisons and spoil the state.
  */
-export function notANumberProblem(member: ActorMethod, args: ReadonlyArray<unknown>): string | undefined {
-  if (member.args !== undefined || member.acceptsNaN === true) return undefined
+export function unusableValueProblem(member: ActorMethod, args: ReadonlyArray<unknown>): string | undefined {
+  if (member.args !== undefined || member.acceptsUnusableValues === true) return undefined
   for (let i = 0; i < args.length; i++) {
+    if ((args[i] === undefined || args[i] === null) && member.hints[i] !== undefined)
+      return `argument ${i + 1} is ${String(args[i])}, not a ${member.hints[i]}. If that is intended, give it a schema in \`args\` that accepts it`
     if (typeof args[i] !== "object" && !Number.isNaN(args[i])) continue // most arguments are such scalars
     const found = findNotANumber(args[i], 0)
     if (found === "too deep") return undefined // the encoder refuses it

@@ -359,7 +359,7 @@ function failMember(actorClass: ActorClass, member: string, problem: string, rem
 
 /** Reads one decorated method, under the present and the earlier rules. `at` is the prototype that declares it. */
 function readMethod(actorClass: ActorClass, at: object, name: string, how: DecoratedMethod): ActorMethod {
-  const { options, warnings } = inheritanceOf(at, name, how.recorded)
+  const { options, warnings, uninherited } = inheritanceOf(at, name, how.recorded)
   const inherited = Object.keys(options) as Array<InheritableOption> // it has no other keys
   const recorded = { ...how.recorded, options: { ...how.recorded.options, ...options } }
   const member = readMember(actorClass, at, name, { ...how, recorded })
@@ -387,6 +387,7 @@ function readMethod(actorClass: ActorClass, at: object, name: string, how: Decor
     lastParameter,
     inherited,
     warnings,
+    uninherited,
     earlier: Object.freeze({ ...earlier, form: LEGACY_FORM }),
   })
 }

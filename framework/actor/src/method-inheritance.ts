@@ -10,6 +10,8 @@ interface Inheritance {
   readonly options: Pick<MethodMetadata["options"], InheritableOption>
   /** One sentence for each kind of schema that the method cannot inherit. */
   readonly warnings: ReadonlyArray<string>
+  /** The names of those options. */
+  readonly uninherited: ReadonlyArray<string>
 }
 
 /** Each option that a decorator leaves out comes from the nearest base method that declares it. */
@@ -19,7 +21,7 @@ export function inheritanceOf(prototype: object, name: string, own: MethodMetada
     const recorded = ownMethodMetadata(at, name)
     if (recorded !== undefined) bases.push({ ...recorded, at })
   }
-  const [options, warnings]: [object, Array<string>] = [{}, []]
+  const [options, warnings, uninherited]: [object, Array<string>, Array<string>] = [{}, [], []]
   for (const option of ["allow", "args", "returns", "transaction"] as const) {
     const base = bases.find((one) => one.options[option] !== undefined)
     if (base === undefined || own.options[option] !== undefined || base.options[option] === "anyone") continue
@@ -30,12 +32,14 @@ export function inheritanceOf(prototype: object, name: string, own: MethodMetada
         ? "its parameters differ"
         : !schemas.every(onlyChecks) && "a schema may transform its input, has a default or is asynchronous"
     if (obstacle === false) Reflect.set(options, option, base.options[option])
-    else
+    else {
+      uninherited.push(option)
       warnings.push(
         `the override does not inherit \`${option}\` from ${base.at.constructor.name}.${name}, because ${obstacle}. Those schemas do not check its calls. Declare \`${option}\` in its own decorator.`,
       )
+    }
   }
-  return { options, warnings }
+  return { options, warnings, uninherited }
 }
 
 /** Whether an override takes `count` arguments. Names and types are not compared, because compilers remove them. */

@@ -139,8 +139,8 @@ describe("invalid arguments are rejected before sending", () => {
     expect(refusal("bare", 1, 2, true, 1n)).toContain("bare: argument 2 is a number, not a string")
     expect(refusal("bare", 1, "a", 0, 1n)).toContain("bare: argument 3 is a number, not a boolean")
     expect(refusal("bare", 1, "a", true, 1)).toContain("bare: argument 4 is a number, not a bigint")
-    // metadata does not record nullability
-    expect(sent("bare", null, undefined, true, 1n)).toEqual([null, undefined, true, 1n])
+    expect(refusal("bare", null, "a", true, 1n)).toContain("bare: argument 1 is null, not a number")
+    expect(refusal("bare", 1, undefined, true, 1n)).toContain("bare: argument 2 is undefined, not a string")
   })
 })
 

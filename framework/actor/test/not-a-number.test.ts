@@ -26,6 +26,21 @@ class Account {
   }
 
   @Command()
+  count(cents: number): string {
+    return typeof cents
+  }
+
+  @Command()
+  forward(how: string, value: unknown, context: ActorContext): void {
+    context.send(Account, "bob", how === "timer" ? { after: 1000 } : {}).count(value as number)
+  }
+
+  @Command()
+  limit(cents: number | null | undefined): string {
+    return typeof cents
+  }
+
+  @Command()
   send(context: ActorContext): void {
     context.send(Account, "bob").take(Number.NaN)
   }
@@ -90,5 +105,25 @@ describe("an argument without a schema", () => {
       return refusal && Buffer.from(refusal).toString()
     })
     expect([earlier, present]).toEqual([undefined, holdsNaN.detail])
+  })
+})
+
+describe.each([undefined, null])("%s for a parameter without a schema", (value) => {
+  it("is refused by clients and replicas if its type is primitive, except in an old entry", () => {
+    const detail = `argument 1 is ${value}, not a number`
+    expect(() => encodeArguments(defineActor(Account).members.get("count")!, [value])).toThrow(detail)
+    expect(stageUnder().call(Account, "count", value)).toMatchObject({
+      detail: expect.stringContaining(detail),
+    })
+    expect(stageUnder(5).call(Account, "count", value)).toEqual(returned(typeof value))
+  })
+
+  it.each(["message", "timer"])("fails the command that sends it in a %s, except in an old entry", (how) => {
+    expect(stageUnder().call(Account, "forward", how, value)).toMatchObject({ code: "InvalidArgument" })
+    expect(stageUnder(5).call(Account, "forward", how, value)).toEqual(returned(undefined))
+  })
+
+  it("passes if the type includes it", () => {
+    expect(stageUnder().call(Account, "limit", value)).toEqual(returned(typeof value))
   })
 })

@@ -3,7 +3,7 @@ import { type DynamicClient, InvalidJson, UnknownTarget } from "lockstep/dynamic
 import { unauthorizedRefusal } from "./access.ts"
 import type { Caller } from "./caller.ts"
 import type { Grant } from "./exchange.ts"
-import { checkMethodOpened, checkOpened, checkResultDescribed } from "./exposure.ts"
+import { checkMethodOpened, checkOpened, checkSchemasApply } from "./exposure.ts"
 import type { Authorization, GatewayLimits, GatewayOptions, GatewayTarget, TargetOf } from "./options.ts"
 import { Refusal } from "./problem.ts"
 import { Users } from "./users.ts"
@@ -108,7 +108,7 @@ async function admitWebhook(caller: Caller, { class: type, method }: TargetOf<"c
   caller.admit()
   const client = await caller.connect()
   const described = await client.methodOf(type, method)
-  checkResultDescribed(described)
+  checkSchemasApply(described)
   if (described.request !== undefined) return { caller, isPublic: true }
   throw new TypeError(
     `${type}.${method} is listed in webhooks, but cannot check a signature. Give it args: [HttpRequest.schema(…)], or remove it from webhooks.`,

@@ -43,16 +43,27 @@ export async function checkMethodOpened(
       "Forbidden",
       "No such method is open to this request. Nothing was executed. Without a token, a request needs a method whose allow list names its caller.",
     )
-  checkResultDescribed(method)
+  checkSchemasApply(method)
 }
 
-/** Throws a Refusal if the gateway cannot tell which fields of the result are declared. */
-export function checkResultDescribed({ target, result, workflow }: ApiMethod): void {
-  if ((workflow?.result ?? result)["x-incomplete"] !== true) return
-  throw new Refusal(
-    "Forbidden",
-    `The gateway cannot read the returns schema of ${target}, so it could send undeclared fields. Nothing was executed. Write the schema with Zod 4, Valibot or Effect.`,
-  )
+/** Throws a Refusal if a call by name would miss a protection that the class has declared. */
+export function checkSchemasApply({ target, uninherited, result, workflow }: ApiMethod): void {
+  const returns = workflow?.result ?? result
+  if (uninherited !== undefined)
+    throw new Refusal(
+      "Forbidden",
+      `${target} is an override that does not inherit ${uninherited.join(" and ")} from its base method. Nothing was executed. Declare the schemas in its own decorator.`,
+    )
+  if (returns["x-incomplete"] === true)
+    throw new Refusal(
+      "Forbidden",
+      `The gateway cannot read the returns schema of ${target}, so it could send undeclared fields. Nothing was executed. Write the schema with Zod 4, Valibot or Effect.`,
+    )
+  if (returns["x-transforms"] === true)
+    throw new Refusal(
+      "Forbidden",
+      `The returns schema of ${target} has a transform, which the gateway cannot run, so it could send what the transform hides. Nothing was executed. Move the transform into the method.`,
+    )
 }
 
 /** Returns the description without the methods, events and classes that are closed to the caller. */

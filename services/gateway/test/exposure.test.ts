@@ -79,16 +79,49 @@ class Payroll {
   }
 }
 
+class Base {
+  @Command({ args: [z.int().positive().default(1)], allow: ["staff"] })
+  take(cents: number): number {
+    return cents
+  }
+
+  @Query({ returns: z.object({ name: z.string().default("") }), allow: ["staff"] })
+  profile(): object {
+    return RECORD
+  }
+}
+
+@Replicated({ name: "Branch", version: 1, mode })
+class Branch extends Base {
+  @Command()
+  override take(cents: number): number {
+    return cents
+  }
+
+  @Query()
+  override profile(): object {
+    return RECORD
+  }
+
+  @Query({
+    returns: z.looseObject({ name: z.string() }).transform(({ name }) => ({ name })),
+    allow: ["staff"],
+  })
+  masked(): { name: string } {
+    return RECORD
+  }
+}
+
 const token = createToken()
 const BEARER = { authorization: `Bearer ${token}` }
 let development: Development
 let gateway: Gateway
 
 beforeAll(async () => {
-  development = await develop([Wallet, Payroll], { partitions: 2, onEvent: () => undefined })
+  development = await develop([Wallet, Payroll, Branch], { partitions: 2, onEvent: () => undefined })
   gateway = createGateway({
     connect: { servers: development.servers },
-    callers: [{ name: "web", tokenHashes: [hashToken(token)] }, { name: "reports" }],
+    callers: [{ name: "web", tokenHashes: [hashToken(token)] }, { name: "reports" }, { name: "staff" }],
     // This function lets everything through.
     async authorize({ headers }, target) {
       if (target.kind === "call" && headers.has("reads-args")) await target.args()
@@ -168,6 +201,18 @@ describe("a request without a token", () => {
 
   it("gets no result whose schema the gateway cannot read", async () => {
     expect(await problemOf(send("GET /actors/Wallet/a/foreign"))).toMatchObject({ status: 403 })
+  })
+
+  it.each([
+    ["take [-5]", "does not inherit args"],
+    ["profile", "does not inherit returns"],
+    ["masked", "has a transform"],
+  ])("cannot call %s, which %s", async (call, reason) => {
+    expect(await problemOf(send(`POST /actors/Branch/a/${call}`, { caller: "staff" }))).toMatchObject({
+      status: 403,
+      tookEffect: "no",
+      detail: expect.stringContaining(reason),
+    })
   })
 })
 

@@ -60,18 +60,18 @@ export function methodSeenBy(sender: ActorDefinition, member: ActorMethod): Acto
 /** Returns a method as a run's rules read it. */
 export function methodUnder(rules: WorkflowRules, member: ActorMethod): ActorMethod {
   if (rules.version > 5) return member
-  return acceptingNaN(rules.readsDeclarations ? member : (member.earlier ?? member))
+  return acceptingUnusableValues(rules.readsDeclarations ? member : (member.earlier ?? member))
 }
 
 /** Up to version 4, an override inherits nothing. */
 function methodAt(version: number, member: ActorMethod): ActorMethod {
   if (version > 5) return member
-  return acceptingNaN(version >= 5 ? member : (member.earlier ?? member))
+  return acceptingUnusableValues(version >= 5 ? member : (member.earlier ?? member))
 }
 
-/** Up to version 5, an argument without a schema may hold NaN. */
-function acceptingNaN(member: ActorMethod): ActorMethod {
-  return methodViews.getOrInsertComputed(member, () => ({ ...member, acceptsNaN: true }))
+/** Up to version 5, an argument without a schema may hold NaN, and be null or undefined. */
+function acceptingUnusableValues(member: ActorMethod): ActorMethod {
+  return methodViews.getOrInsertComputed(member, () => ({ ...member, acceptsUnusableValues: true }))
 }
 
 const methodViews = new WeakMap<ActorMethod, ActorMethod>()

@@ -67,6 +67,8 @@ export interface ApiMethod {
   readonly allow?: ReadonlyArray<string>
   /** Present if the method says `allow: "anyone"`. */
   readonly isForAnyone?: true
+  /** Present if the method is an override that has lost `"args"` or `"returns"` of its base method. Lists them. */
+  readonly uninherited?: ReadonlyArray<string>
   /** The parameters in order, without the context. */
   readonly parameters: ReadonlyArray<ApiParameter>
   /**

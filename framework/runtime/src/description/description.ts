@@ -29,7 +29,7 @@ export interface ClassDescription extends ClassContract {
 
 type MethodDetails = Pick<
   ApiMethod,
-  "allow" | "isForAnyone" | "parameters" | "transforms" | "request" | "result" | "workflow"
+  "allow" | "isForAnyone" | "uninherited" | "parameters" | "transforms" | "request" | "result" | "workflow"
 >
 
 /** Returns a replica's description. It is a contract with more fields, so `decodeContract` reads it. */
@@ -66,13 +66,14 @@ function detailsOf(
   member: ActorMethod,
   { actorClass: { prototype }, values }: ActorDefinition,
 ): MethodDetails {
-  const { allow, isForAnyone, args, returns, name, workflow } = member
+  const { allow, isForAnyone, uninherited = [], args, returns, name, workflow } = member
   const names = parameterNamesOf(member)
   const schemas = args?.map((one) => argumentSchemaOf(one, values))
   const request = requestOptionsOf(args?.[0])
   return {
     ...(allow && { allow: [...allow] }),
     ...(isForAnyone && { isForAnyone }),
+    ...(uninherited.length > 0 && { uninherited }),
     parameters:
       schemas?.map(({ schema, isOptional }, i) => ({ name: names(i), schema, isOptional })) ??
       untypedParametersOf(member, designOf(prototype, name, "design:paramtypes"), values),

@@ -74,3 +74,33 @@ it.each<[Standard, unknown]>([
 ])("withholds a result of another shape (%#)", async (standard, value) => {
   await expect(declared(standard, value)).rejects.toThrow("User/profile was executed, but its result")
 })
+
+class Person extends Schema.Class<Person>("Person")({ name: Schema.String }) {}
+
+const Morph = {
+  "~standard": {
+    ...User["~standard"],
+    vendor: "other",
+    jsonSchema: { input: () => ({ type: "object" }), output: () => ({ type: "string" }) },
+  },
+}
+
+it.each<[string, Standard, true | undefined]>([
+  ["a transform of Zod", z.object({ card: z.string().transform((card) => card.slice(-4)) }), true],
+  ["a pipe of Zod", z.looseObject({ name: z.string() }).pipe(User), true],
+  [
+    "a transform of Valibot",
+    v.pipe(
+      v.string(),
+      v.transform((card) => card.slice(-4)),
+    ),
+    true,
+  ],
+  ["a second schema in Valibot", v.pipe(v.looseObject({}), v.object({})), true],
+  ["a transformation of Effect", effect(Schema.Struct({ cents: Schema.NumberFromString })), true],
+  ["another library's different output", Morph, true],
+  ["a class of Effect", effect(Person), undefined],
+  ["checks and defaults", z.object({ name: z.string().min(1).default("Ada") }), undefined],
+])("the description tells whether %s may hide a part of a result", (_, standard, mark) => {
+  expect(resultSchemaOf(standard)["x-transforms"]).toBe(mark)
+})

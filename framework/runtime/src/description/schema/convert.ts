@@ -37,7 +37,11 @@ export function argumentSchemaOf(standard: StandardSchema, values: ValueClasses 
 export function resultSchemaOf(standard: StandardSchema, values: ValueClasses = NO_VALUES): JsonSchema {
   const walk = new SchemaWalk("result", values)
   const schema = walk.finish(convert(standard, walk))
-  return walk.isIncomplete ? { ...schema, "x-incomplete": true } : schema
+  return {
+    ...schema,
+    ...(walk.isIncomplete && { "x-incomplete": true }),
+    ...(walk.mayHideInput && { "x-transforms": true }),
+  }
 }
 
 /** Describes a type that the compiler has recorded in decorator metadata. */
@@ -84,8 +88,21 @@ function fromOtherLibrary({ "~standard": standard }: StandardSchema, walk: Schem
   const hasReferences = text.includes('"$ref":')
   walk.isIncomplete = hasReferences || jsonSchema === undefined
   if (hasReferences) return forms.ANY
+  walk.mayHideInput = jsonSchema !== undefined && outputTextOf(jsonSchema) !== text
   const { $schema: _, $id: __, ...schema }: JsonSchema = JSON.parse(text)
   return probe instanceof Promise || probe.issues !== undefined ? schema : forms.optional(schema)
+}
+
+/** Returns undefined if the library cannot describe a schema's output, as for a transform. */
+function outputTextOf(converter: {
+  input(options: object): JsonSchema
+  output?(options: object): JsonSchema
+}): string | undefined {
+  try {
+    return JSON.stringify(converter.output?.({ target: "draft-2020-12" }))
+  } catch {
+    return undefined
+  }
 }
 
 const TYPED_ONLY: JsonSchema = {

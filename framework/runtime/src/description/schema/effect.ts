@@ -45,7 +45,10 @@ export function fromEffect(node: EffectNode, walk: SchemaWalk): JsonSchema {
   return walk.visit(node, () => {
     const encoded = node.encoding?.at(-1)?.to
     if (encoded !== undefined) {
-      walk.noteTransform()
+      // A class keeps the fields from which it is built.
+      const isClass = node._tag === "Declaration" && node.encoding?.length === 1 && encoded._tag === "Objects"
+      if (isClass) walk.needsWholeSchema = true
+      else walk.noteTransform()
       const input = fromEffect(encoded, walk)
       // A middleware, such as `catchDecoding`, can recover from any failure.
       const recovers = node.encoding?.some(({ transformation }) => transformation?._tag === "Middleware")

@@ -44,6 +44,7 @@ function pipeOf(node: ValibotNode, walk: SchemaWalk): JsonSchema | undefined {
       walk.noteTransform()
       isInput = false // later actions check the transformed value
     }
+    walk.mayHideInput ||= action.kind === "schema"
     if (action.kind === "schema") fromValibot(action, walk) // its parts may transform
     else if (action.type === "description") schema = forms.described(schema, action.description)
     else if (isInput) schema = withAction(schema, action)

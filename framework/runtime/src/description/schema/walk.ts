@@ -9,6 +9,8 @@ export class SchemaWalk {
   isAsynchronous = false
   /** Whether the JSON Schema admits any value in place of a part that could not be converted. */
   isIncomplete = false
+  /** Whether the schema's output may lack a part of the input that the JSON Schema declares. */
+  mayHideInput = false
   /** The default for an object's undeclared fields. */
   others: "closed" | "open"
   readonly values: ValueClasses
@@ -61,7 +63,7 @@ export class SchemaWalk {
 
   /** Records a transform. `run` is its function, if the library shows it. */
   noteTransform(run?: unknown): void {
-    this.needsWholeSchema = true
+    this.needsWholeSchema = this.mayHideInput = true
     this.noteCallback(run)
   }
 
