@@ -29,6 +29,11 @@ function accountOf(lockstep: typeof today, mode: "stateMachine" | "primaryBackup
     pay(order: z.input<typeof Order>): number {
       return (this.cents -= order.cents)
     }
+
+    @Command()
+    double(): number {
+      return (this.cents *= 2)
+    }
   }
   return Account
 }
@@ -54,5 +59,14 @@ describe.each(["stateMachine", "primaryBackup"] as const)("with %s", (mode) => {
     }
     expect([await pay(today, "a"), await pay(previous, "a"), await pay(today, "a")]).toEqual([900, 900, 900])
     expect([await pay(previous, "b"), await pay(today, "b")]).toEqual([800, 800])
+    // A call that was not awaited is not overtaken.
+    await using client = await today.connect({ servers, limits: { deadlineMs: 60_000 } })
+    const Account = accountOf(today, mode)
+    const [plain, keyed] = [
+      client.actor(Account, "bob"),
+      client.actor(Account, "bob", { idempotencyKey: "c" }),
+    ]
+    await plain.double()
+    expect(await Promise.all([keyed.pay({ cents: 100 }), plain.double()])).toEqual([1900, 3800])
   })
 })

@@ -50,6 +50,8 @@ export interface CallOrigin {
   readonly nowMs?: number
   /** Set if the call handles a message. It then has no client. */
   readonly message?: ReceivedMessage | undefined
+  /** True for the arguments of a run. Like those of a message, they have passed their schemas before. */
+  readonly isOfRun?: boolean
   /** Set if the class has too many undelivered messages or open runs to accept the call. Describes the limit. */
   readonly backlog?: string | undefined
   /** With `backlog`, the names of the actor's recurring timers. If it has any, the command runs, and `isKeptOverBacklog` decides. */
@@ -224,8 +226,19 @@ export class Admission {
     const problem =
       method.member.args === undefined
         ? this.argumentsProblemOf(method, args, STORED)
-        : this.#site.validate(method, args, origin?.message === undefined ? origin : undefined)
+        : origin?.message !== undefined || origin?.isOfRun === true
+          ? this.#storedProblemOf(method, args, origin)
+          : this.#site.validate(method, args, origin)
     return problem === undefined ? undefined : new Refusal("InvalidArgument", problem)
+  }
+
+  /** A schema that must run whole, as for an instance, can skip no check. It gets a second try, at the time of `origin`. */
+  #storedProblemOf(method: CalledMethod, args: Array<unknown>, origin: CallOrigin): string | undefined {
+    const sent = args.slice()
+    const problem = this.#site.validate(method, args, undefined)
+    if (problem === undefined || this.#site.validate(method, sent, origin) !== undefined) return problem
+    args.splice(0, args.length, ...sent)
+    return undefined
   }
 
   protected argumentsProblemOf(

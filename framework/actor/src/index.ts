@@ -37,7 +37,7 @@ export { DELETED_ROW, isDeletedRow, isTombstone, TombstoneIndex } from "./deleti
 export { type Dependency, dependency, type InjectionToken, provide, type Provider } from "./dependency.ts"
 export { type Duration, millisecondsOf } from "./duration.ts"
 export { classUnder, methodUnder } from "./earlier/class-view.ts"
-export { callForEarlierRules } from "./earlier/keyed-call.ts"
+export { callForEarlierRules, stepForEarlierRules, withoutPassedDigest } from "./earlier/keyed-call.ts"
 export { type ErasedActor, repairOrRescue } from "./earlier/erasure.ts"
 export { answersRefusedMessages, outcomeFilterOf } from "./earlier/outcome-filter.ts"
 export { rulesOfNewRun, type WorkflowRules, workflowRulesOf } from "./earlier/workflow-rules.ts"

@@ -202,7 +202,10 @@ describe("two linked groups with runs", { timeout: 300_000 }, () => {
 
     await goBack("billing")
     await reset("bank", "billing")
-    await expect(before.run(lost).result()).rejects.toMatchObject({ code: "ReplyLost" })
+    await expect(before.run(lost).result()).rejects.toMatchObject({
+      code: "ReplyLost",
+      tookEffect: "unknown",
+    })
     await using between = await caller()
     await between.call("Card", "saved", "confirm")
     expect(await before.run(saved).result()).toBe("paid")
@@ -214,6 +217,9 @@ describe("two linked groups with runs", { timeout: 300_000 }, () => {
     await using after = await caller()
     await confirm(after, "lost", 2)
     expect(new Set(chargesOf("lost")).size).toBe(1)
-    await expect(after.run(saved).result()).rejects.toMatchObject({ code: "ReplyLost" })
+    await expect(after.run(saved).result()).rejects.toMatchObject({
+      code: "ReplyLost",
+      tookEffect: "unknown",
+    })
   })
 })

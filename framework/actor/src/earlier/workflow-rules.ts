@@ -46,6 +46,12 @@ export interface WorkflowRules extends SiteRules {
   readonly bindsContext: boolean
   /** Whether the code and its conditions can call #private methods. */
   readonly callsPrivateMethods: boolean
+  /** Whether a step with an idempotency key sends the digest of the arguments that the workflow has passed. */
+  readonly sendsPassedDigest: boolean
+  /** Whether the error of a step can say that its effect is unknown. */
+  readonly admitsUnknownEffects: boolean
+  /** Whether a schema that builds an instance for a run's argument can read the clock. */
+  readonly rebuildsArgumentsAtStart: boolean
 }
 
 export function workflowRulesOf(semantics: number): WorkflowRules {
@@ -80,6 +86,9 @@ const WORKFLOW_RULES_3: WorkflowRules = {
   comparesErrorCodes: false,
   checksRangeLimit: false,
   callsPrivateMethods: false,
+  sendsPassedDigest: false,
+  admitsUnknownEffects: false,
+  rebuildsArgumentsAtStart: false,
 }
 
 const WORKFLOW_RULES_4: WorkflowRules = {
@@ -103,6 +112,9 @@ const WORKFLOW_RULES_4: WorkflowRules = {
   comparesErrorCodes: false,
   checksRangeLimit: false,
   callsPrivateMethods: false,
+  sendsPassedDigest: false,
+  admitsUnknownEffects: false,
+  rebuildsArgumentsAtStart: false,
 }
 
 const WORKFLOW_RULES_5: WorkflowRules = {
@@ -120,4 +132,7 @@ export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
   ...SITE_RULES,
   version: SEMANTICS_VERSION,
   onFailure: "suspend",
+  sendsPassedDigest: true,
+  admitsUnknownEffects: true,
+  rebuildsArgumentsAtStart: true,
 }

@@ -11,7 +11,7 @@ import {
 import type { ActorMethod } from "../actor-class.ts"
 import { encodeArgumentsAtReplica } from "../arguments.ts"
 import type { WorkflowRules } from "../earlier/workflow-rules.ts"
-import { withIdempotencyKey } from "../idempotency.ts"
+import { passedDigestOf, withIdempotencyKey } from "../idempotency.ts"
 import { MESSAGE_BYTES_MAX } from "../messaging.ts"
 import { plainDataOf } from "../rehydrate.ts"
 import { combinationsOf, type FilledDefaults, withoutDefaults } from "./filled-defaults.ts"
@@ -41,7 +41,7 @@ export function stepArgumentsOf(
   const idempotencyKey = member.kind === "query" ? undefined : key
   const passed = encodePassed(given, member.form)
   try {
-    const args = encodeCall(member, given, idempotencyKey)
+    const args = encodeCall(member, given, idempotencyKey, rules)
     // A schema may drop the parts that are not data.
     return { args, passed: passed ?? encode(argumentsIn(args)), idempotencyKey, refusal: undefined }
   } catch (cause) {
@@ -108,9 +108,15 @@ function unlessUnsupported(run: () => Uint8Array): Uint8Array | undefined {
   }
 }
 
-function encodeCall(member: ActorMethod, given: Arguments, key: string | undefined): Buffer {
+function encodeCall(
+  member: ActorMethod,
+  given: Arguments,
+  key: string | undefined,
+  rules: WorkflowRules,
+): Buffer {
+  const passed = key !== undefined && rules.sendsPassedDigest ? passedDigestOf(member, given) : undefined
   const encoded = encodeArgumentsAtReplica(member, given, "step")
-  const bytes = bytesOf(key === undefined ? encoded : withIdempotencyKey(member, encoded, key))
+  const bytes = bytesOf(key === undefined ? encoded : withIdempotencyKey(member, encoded, key, passed))
   if (bytes.length <= MESSAGE_BYTES_MAX) return Buffer.from(bytes) // the encoder reuses its buffer
   throw new InvalidArgument(
     member.target,

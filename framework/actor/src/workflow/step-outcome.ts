@@ -93,6 +93,15 @@ export function decodeSettled(
   return { error: step === undefined ? error : Object.assign(error, { step }) }
 }
 
+/**
+ * Whether nobody knows if a failed call has taken effect: its reply is lost, or it was refused although another call
+ * may have executed under its idempotency key. Only the workflow's code is told, because the engine asks about one attempt.
+ */
+export function hasUnknownEffect(error: ActorError, idempotencyKey: string | undefined): boolean {
+  if (error.tookEffect !== "no") return error.code === "ReplyLost"
+  return idempotencyKey !== undefined && isUnexpected(error) && !error.isException
+}
+
 /** Whether a step of this kind receives the defect in the form of a thrown error. */
 function travelsAsError(code: string, step: StepKind | undefined): boolean {
   if (step === undefined) return false

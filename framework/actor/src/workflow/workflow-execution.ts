@@ -28,6 +28,7 @@ import {
   decodeSettled,
   encodeSettled,
   failureOutcome,
+  hasUnknownEffect,
   isEngineError,
   isUnexpected,
   markDefect,
@@ -161,7 +162,11 @@ export class WorkflowExecution implements ContextHost {
   constructor(
     definition: ActorDefinition,
     member: ActorMethod,
-    run: RunIdentity & { readonly args: Uint8Array; readonly rules: WorkflowRules },
+    run: RunIdentity & {
+      readonly args: Uint8Array
+      readonly rules: WorkflowRules
+      readonly startedMs?: number
+    },
     entryRules = CURRENT_WORKFLOW_RULES,
   ) {
     const workflow = member.workflow as WorkflowMethod // only workflows are executed
@@ -196,7 +201,9 @@ export class WorkflowExecution implements ContextHost {
     const args = decode(run.args, definition.values.wire) as Array<unknown> // the start encoded an array
     this.#args = args
     if (entryRules.adaptsArguments) {
-      this.argumentsProblem = ADMISSION.validate({ definition, member }, args)?.detail
+      const { startedMs } = entryRules.rebuildsArgumentsAtStart ? run : {}
+      const origin = startedMs === undefined ? undefined : { caller: "", nowMs: startedMs, isOfRun: true }
+      this.argumentsProblem = ADMISSION.validate({ definition, member }, args, origin)?.detail
       this.#filledDefaults = filledDefaultsOf(decode(run.args), args, member.form)
     }
     const needsInstance = run.rules.callsPrivateMethods && hasPrivateMethods(definition.actorClass)
@@ -601,7 +608,11 @@ export class WorkflowExecution implements ContextHost {
   #resultOf({ spec }: RecordedStep, outcome: Uint8Array): Settled {
     const form = "member" in spec ? spec.member.form : this.#form
     const result = decodeSettled(form.kind === "legacy" ? bareOutcomeOf(outcome) : outcome, spec.kind, form)
-    if ("error" in result || !("member" in spec)) return result
+    if (!("member" in spec)) return result
+    if ("error" in result) {
+      const isUnknown = this.rules.admitsUnknownEffects && hasUnknownEffect(result.error, spec.idempotencyKey)
+      return isUnknown ? { error: Object.assign(result.error, { tookEffect: "unknown" }) } : result
+    }
     const { member } = spec
     const returns = member.workflow === undefined ? member.returns : member.workflow.returns
     if (returns === undefined) return result

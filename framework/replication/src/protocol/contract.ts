@@ -23,9 +23,10 @@ export interface ClassLocation {
 
 /**
  * `"keys"`: the replica lists the keys of a class. `"reads"`: a state machine serves reads outside the log.
- * `"values"`: the replica can read the wire form of values.
+ * `"values"`: the replica can read the wire form of values. `"passed"`: it can read a call that has the digest of the
+ * passed arguments.
  */
-export type ReplicaFeature = "keys" | "reads" | "values"
+export type ReplicaFeature = "keys" | "reads" | "values" | "passed"
 
 export interface ClassContract {
   readonly name: string
@@ -66,7 +67,7 @@ export function contractOf(
   return {
     format: 1,
     classes: classes.toSorted((a, b) => (a.name < b.name ? -1 : 1)),
-    features: ["keys", "reads", "values"],
+    features: ["keys", "reads", "values", "passed"],
   }
 }
 

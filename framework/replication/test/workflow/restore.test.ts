@@ -126,6 +126,32 @@ describe("a probe", () => {
     expect([far.texts("x"), far.outbox.deadLetterCount]).toEqual([["b"], 0])
   })
 
+  it.each([
+    [5, "yes"],
+    [6, "unknown"],
+  ])("tells a run of rules %d that the effect of a lost call is %s", (rules, tookEffect) => {
+    const world = new FlowWorld({
+      *main(context) {
+        try {
+          return yield* farNote(context, "a")
+        } catch (error) {
+          return Object(error).tookEffect
+        }
+      },
+    })
+    const { near: caller, far } = world
+    world.useRules(rules)
+    world.isLost = () => true
+    const id = world.start()
+    const expected = far.outbox.inbound.cursorOf(caller.outbox.address)
+    const to = caller.outbox.outbound.get(far.outbox.address)?.last ?? expected
+    caller.change({ _tag: "Probe", group: far.name, tokens: [tokenOf(id)] })
+    far.change({ _tag: "Reset", from: caller.outbox.address, expected, to })
+    world.isLost = () => false
+    world.advance(5000)
+    expect(world.result(id)).toBe(tookEffect)
+  })
+
   it("leaves a step alone while its child run is open", () => {
     const world = new FlowWorld({
       main: (context) => codeOf(near(context, 'x").(').go("child", null)),

@@ -208,6 +208,7 @@ function resultOf(ended: RunStatus, { type, key }: RunAddress, start: ActorMetho
       isDefect: isDefect(error.code),
       isException: isException(error),
       ...error,
+      ...(error.code === "ReplyLost" && { tookEffect: "unknown" }),
       message: `${run} ${ending}. ${error.code}${detail}`,
     })
   }

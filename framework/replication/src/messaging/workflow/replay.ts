@@ -134,7 +134,7 @@ function createLiveRun(
   if (entryRules.rescuesRuns && version > member.workflow.version)
     return `the run has version ${version}, but the code has only version ${member.workflow.version} of ${member.target}`
   const [id, args] = [formatRunId({ group, type, key, token }), Buffer.from(run.args, "latin1")]
-  const identity = { id, key, version, callerName, args, rules, secret }
+  const identity = { id, key, version, callerName, args, rules, secret, startedMs: run.startedMs }
   const method = methodUnder(rules, member)
   const execution = new WorkflowExecution(definition, method, identity, entryRules)
   if (execution.argumentsProblem !== undefined)

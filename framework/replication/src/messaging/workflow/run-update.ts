@@ -9,6 +9,7 @@ import {
   RecordedStep,
   type RunProgress,
   runTraceOf,
+  stepForEarlierRules,
   type WatchedActor,
   unexecutedOutcome,
   type WorkflowRules,
@@ -174,7 +175,7 @@ export class RunUpdate {
     const [{ execution }, atMs] = [this.#live, this.#clock.nowMs]
     if (this.isSuspended) return this.keep({ _tag: "End", step, atMs, outcome: result })
     const open = execution.open.get(step)
-    if (open === undefined) return
+    if (open === undefined || this.#resendForEarlierRules(open, result)) return
     // Parallel steps have all begun while the history was short, so their results need a limit of their own.
     // That limit leaves the compensations some of their room.
     const bytesMax = (execution.isCompensating ? 2 : 1.5) * HISTORY_BYTES_MAX
@@ -384,6 +385,16 @@ export class RunUpdate {
     this.#call(call)
   }
 
+  /** Returns true if the receiver has refused the form of a call. The call is then sent in the form that it reads. */
+  #resendForEarlierRules(step: RecordedStep, outcome: Uint8Array): boolean {
+    const { spec } = step
+    const args = "member" in spec ? stepForEarlierRules(spec.member, spec.args, outcome) : undefined
+    if (args === undefined) return false
+    if (!step.isCancelled) return this.#send(step, "request", args)
+    this.end(step.number, unexecutedOutcome("Cancelled", "the step was cancelled"))
+    return true
+  }
+
   #renewEffects(): void {
     for (const effect of this.#effects.values.filter(isExhausted)) {
       const spec = this.#live.execution.open.get(effect.step)?.spec
@@ -463,8 +474,8 @@ export class RunUpdate {
   }
 
   /** Returns false if the step's actor cannot be reached. */
-  #send(step: RecordedStep, kind: "request" | "cancel"): boolean {
-    const sent = this.#messageOf(step)
+  #send(step: RecordedStep, kind: "request" | "cancel", args?: Uint8Array): boolean {
+    const sent = this.#messageOf(step, args)
     if (sent?.group === undefined) return false
     const { group, message } = sent
     const own = { token: this.#run.token, step: step.number }
@@ -479,15 +490,16 @@ export class RunUpdate {
   }
 
   /** `group` is undefined if the actor cannot be reached. */
-  #messageOf({
-    spec,
-    number,
-  }: RecordedStep): { readonly group: GroupName | undefined; readonly message: Message } | undefined {
+  #messageOf(
+    { spec, number }: RecordedStep,
+    replaced?: Uint8Array,
+  ): { readonly group: GroupName | undefined; readonly message: Message } | undefined {
     if (!("member" in spec)) return undefined
     const { definition, member, key } = spec
     const { routes } = this.#around.outbox
     const group = routes.groupOf(definition)
-    const args = group === routes.own || definition.values.isDeclared ? spec.args : bareFormOf(spec.args)
+    const sent = replaced ?? spec.args
+    const args = group === routes.own || definition.values.isDeclared ? sent : bareFormOf(sent)
     const trace = this.#around.outbox.rules.tracesCauses ? runTraceOf(this.#run, number) : this.#run.trace
     return {
       group,
