@@ -140,9 +140,13 @@ export function checkRollable(group: GroupUpgrade): void {
   // The running build must finish its part of the log before another can take over.
   if (stuck !== undefined)
     throw refusal(`${label}${printable(stuck.found)}`, `${stuck.remedy}. Then run the same command again`)
+  // Each synchronous primary applies its own `inSyncMin`, so replicas may differ in it.
+  const hasOwnQuorum = mode.rules["replication"] === "synchronous"
   if (
     before.replicas.length > 0 &&
-    !before.replicas.some((one) => one.mode.kind === mode.kind && one.mode.quorum === mode.quorum)
+    !before.replicas.some(
+      (one) => one.mode.kind === mode.kind && (hasOwnQuorum || one.mode.quorum === mode.quorum),
+    )
   )
     throw refusal(
       `${label}the new code declares a different replication mode or quorum size than the running group uses`,

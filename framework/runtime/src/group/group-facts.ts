@@ -10,6 +10,7 @@ import {
   recordsReplicaStarts,
   streamName,
 } from "@lockstep/nats"
+import { PRIMARY_BACKUP_ENTRIES } from "@lockstep/replication"
 import { isClassShapeArray } from "../classes/class-shape.ts"
 import { agree, agreeOnItems } from "../control/agree.ts"
 import { ask } from "../control/ask.ts"
@@ -95,6 +96,12 @@ export async function readReportedFacts(connection: Connection, group: string): 
   }
 }
 
+/** The entries that only a primary and its backups write. */
+const TERM_KINDS: ReadonlySet<number> = new Set([
+  PRIMARY_BACKUP_ENTRIES.kinds.Renewal.kind,
+  PRIMARY_BACKUP_ENTRIES.kinds.Candidacy.kind,
+])
+
 /** Infers a group's mode from the entries in its log. Learns nothing if this user may not read entries. */
 export async function readLoggedFacts(connection: Connection, group: string): Promise<GroupFacts> {
   const stream = streamName(GroupName(group), Partition(0))
@@ -105,7 +112,11 @@ export async function readLoggedFacts(connection: Connection, group: string): Pr
         stream,
         subject: `cmd.${group}.0.${writer}.*`,
       }))
-        return { classes: [], usesLog: true, usesJournal: envelope._tag === "Unknown" }
+        return {
+          classes: [],
+          usesLog: true,
+          usesJournal: envelope._tag === "Unknown" && TERM_KINDS.has(envelope.kind),
+        }
     const { state } = (await readStreamInfo(connection, stream)) ?? {}
     // Only replicas that do not use the log leave nothing but start markers in it.
     const hasOnlyMarkers = state?.first_seq === 1 && state.messages > 0
