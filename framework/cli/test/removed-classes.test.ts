@@ -37,6 +37,9 @@ class Order {
     this.isPaid = true
   }
 
+  @Command()
+  place(): void {}
+
   @Workflow()
   *ship(context: WorkflowContext): Steps<string> {
     yield* context.until(() => this.isPaid)
@@ -78,6 +81,7 @@ it("a removed class's data is reported and guarded without a history, and its ru
   }
   const id = await under({ actors: [Till, Order] }, async () => {
     await using client = await connect({ servers })
+    await client.actor(Order, "17").place()
     return (await client.actor(Order, "17").ship()).id
   })
   await expect(under({ actors: [Till] }, check)).rejects.toThrow("still has 1 actor and 1 open run of it")

@@ -164,7 +164,10 @@ it("replays a log of version 4 under its own rules, and loses no actor at the sw
   await group.startAll()
   await using client = await group.connect()
   for (const kind of Object.keys(ODD)) expect(await client.actor(Drawer, kind).count()).toBe(1)
-  await expect(client.actor(Drawer, "hole").keep("error")).rejects.toMatchObject({ code: "StateUnsupported" })
+  await expect(client.actor(Drawer, "hole").keep("error")).rejects.toMatchObject({
+    code: "ResultUnsupported",
+    tookEffect: "no",
+  })
 })
 
 function serverWith(fixture: string): Promise<Server> {

@@ -136,8 +136,8 @@ describe("an error thrown by an actor", () => {
       _tag: "ActorError",
       code: "TooFew",
       data: { coins: 3n, wanted: [5n] },
-      tookEffect: "yes",
-      message: expect.stringContaining('test/Purse("thrifty").take failed: TooFew'),
+      tookEffect: "no",
+      message: expect.stringContaining('test/Purse("thrifty").take refused: TooFew'),
     })
     expect(await purse.take(1n)).toBe(2n)
   })

@@ -59,7 +59,7 @@ export class Plan {
     return yield* context.actor(Plan, context.key).send("mail", {})
   }
 
-  @Workflow()
+  @Workflow({ onFailure: "fail" })
   *send(name: string, options: EffectOptions, context: WorkflowContext): Steps<string> {
     return yield* context.run(name, () => "not replaced", options)
   }

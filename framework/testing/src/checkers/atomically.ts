@@ -3,8 +3,8 @@ import { type ActorDefinition, callMethod, type ActorMethod } from "@lockstep/ac
 
 /**
  * Calls an actor method on behalf of a checker's reference model. If the method throws, the actor's state is
- * rolled back, unless the class sets `onError: "keep"`. The rollback restores a copy, and so shares
- * neither the undo log nor the journal with the replicas under test.
+ * rolled back, unless the class sets `onError: "keep"`. The rollback restores a copy, and so does not share
+ * the journal with the replicas under test.
  */
 export function callMethodWithRollback(
   { onError, values }: ActorDefinition,

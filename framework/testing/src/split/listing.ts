@@ -36,8 +36,11 @@ export class SplitListings {
 
   start(): void {
     const group = this.#group
+    // The start of a run creates no actor.
     const expected = this.#calls.flatMap(({ call, output }) =>
-      call.type === undefined && output !== undefined && "returned" in output ? call.key : [],
+      call.type === undefined && call.member !== "transfer" && output !== undefined && "returned" in output
+        ? call.key
+        : [],
     )
     this.isBusy = this.#world.healedAtMs === 0
     const partitions = this.#random.chance(0.5) ? group.plan.created : group.readPublished()

@@ -194,7 +194,7 @@ export class Account implements Ledger {
 /** The name of an account's only recurring timer. */
 export const RECURRING_ALARM = "pulse"
 
-@Replicated({ name: "Shop", version: 1, mode, messaging: true, onError: "rollback" })
+@Replicated({ name: "Shop", version: 1, mode, messaging: true })
 export class Shop extends Account {}
 
 @Replicated({ name: "Bank", version: 1, mode, messaging: true, onError: "keep" })

@@ -103,7 +103,7 @@ export class Register {
  * A replicated bank that tests rollback. A transfer debits the account before checking for sufficient funds,
  * so the total balance stays correct only if a failed transfer is rolled back.
  */
-@Replicated({ name: "simulation/Bank", version: 1, mode, onError: "rollback" })
+@Replicated({ name: "simulation/Bank", version: 1, mode })
 class Bank {
   balances = new Map<string, bigint>()
 

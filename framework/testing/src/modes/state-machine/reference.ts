@@ -420,7 +420,8 @@ export class ReferenceExecutor {
   #invoke(target: Target, args: ReadonlyArray<CanonicalValue>, position: CommandPosition): MethodResult {
     const [{ definition, member, key }, context] = [target, this.#context]
     const [name, keepsFailures] = [actorNameOf(definition.type, key), definition.onError === "keep"]
-    const actor = this.#actors.get(name) ?? new definition.actorClass()
+    const stored = this.#actors.get(name) ?? new definition.actorClass()
+    const actor = (member.kind === "query" && copyOfActor(definition, stored)) || stored // a query changes nothing
     const before = keepsFailures && this.#actors.has(name) ? copyOfActor(definition, actor) : undefined
     let hasOverflowed = false
     context.begin(

@@ -25,11 +25,10 @@ class Scores {
     return this.scores
   }
 
-  /** A common mistake: the query sorts the actor's own array. */
+  /** A common mistake: the query sorts the actor's own array. Replicas refuse it, unless the array is sorted. */
   @Query()
-  best(): number {
+  rank(): void {
     this.scores.sort((a, b) => b - a)
-    return this.scores[0] ?? 0
   }
 }
 
@@ -40,8 +39,9 @@ const SCORES: Workload = {
   checkHistory: undefined,
   unmodelled: new Set(),
   invariants: new Map(),
+  refusals: { rank: "sometimes" },
   next(random) {
-    const [member, key] = [random.pick(["add", "all", "all", "best"]), random.pick(["a", "b"])]
+    const [member, key] = [random.pick(["add", "all", "all", "rank"]), random.pick(["a", "b"])]
     return { member, key, args: member === "add" ? [random.integer(1, 99)] : [] }
   },
 }

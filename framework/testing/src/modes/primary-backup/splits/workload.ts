@@ -9,7 +9,7 @@ import type { Workload, WorkloadCall } from "../../../workloads/workload.ts"
 
 const mode = primaryBackup({ replication: "synchronous" })
 
-@Replicated({ name: "Shop", version: 1, mode, messaging: true, onError: "rollback" })
+@Replicated({ name: "Shop", version: 1, mode, messaging: true })
 class PayingShop extends StampedAccount {}
 
 @Replicated({ name: "Bank", version: 1, mode, messaging: true, onError: "keep" })

@@ -10,21 +10,23 @@ const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 
 interface Transfer {
   readonly from: { readonly type: string; readonly key: string }
+  /** The class of the run's own actor. */
+  readonly to: string
   readonly waitMs: number
   readonly isRegretted: boolean
 }
 
 class TransferringAccount extends StampedAccount {
   /** Money is conserved only if each step executes once, and the run either completes or is undone. */
-  @Workflow()
-  *transfer({ from, waitMs, isRegretted }: Transfer, context: WorkflowContext): Steps<void> {
+  @Workflow({ onFailure: "fail" })
+  *transfer({ from, to, waitMs, isRegretted }: Transfer, context: WorkflowContext): Steps<void> {
     const payer = context.actor(from.type === "Shop" ? SplitShop : SplitBank, from.key)
     yield* payer.adjust(-11)
     context.undo(payer.adjust(11))
     yield* context.sleep(waitMs)
     yield* context.run("notify", () => "sent", { attempts: 3, timeout: 1000, backoff: 100 })
     if (isRegretted) throw new ActorError("Regret")
-    this.balance += 11
+    yield* context.actor(to === "Shop" ? SplitShop : SplitBank, context.key).adjust(11)
   }
 
   @Command()
@@ -33,7 +35,7 @@ class TransferringAccount extends StampedAccount {
   }
 }
 
-@Replicated({ name: "Shop", version: 1, mode, messaging: true, onError: "rollback" })
+@Replicated({ name: "Shop", version: 1, mode, messaging: true })
 class SplitShop extends TransferringAccount {}
 
 @Replicated({ name: "Bank", version: 1, mode, messaging: true, onError: "keep" })
@@ -50,6 +52,7 @@ export function workloadOf(group: GroupName): Workload {
       const { type, key } = random.pick(ACCOUNTS)
       const transfer = {
         from: { type, key },
+        to: group === SHOP ? "Shop" : "Bank",
         waitMs: random.pick([0, 500, 2000]),
         isRegretted: random.chance(0.3),
       }

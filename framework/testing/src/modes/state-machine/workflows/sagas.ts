@@ -65,7 +65,7 @@ class Trader implements Books {
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 
-@Replicated({ name: "Bank", version: 1, mode, messaging: true, onError: "rollback" })
+@Replicated({ name: "Bank", version: 1, mode, messaging: true })
 export class SagaBank extends Trader {
   @Command()
   charge(run: string, price: number): void {
@@ -78,7 +78,7 @@ export class SagaBank extends Trader {
     book(this, run, "refund", { money: price })
   }
 
-  @Workflow()
+  @Workflow({ onFailure: "fail" })
   *collect(parent: string, plan: Plan, context: WorkflowContext): Steps<void> {
     const account = context.actor(SagaBank, context.key)
     yield* account.charge(parent, plan.price)
@@ -87,18 +87,18 @@ export class SagaBank extends Trader {
   }
 }
 
-@Replicated({ name: "Shop", version: 1, mode, messaging: true, onError: "rollback" })
+@Replicated({ name: "Shop", version: 1, mode, messaging: true })
 export class SagaShop extends Trader {
   approvals = 0
   isClosed = false;
 
-  @Workflow()
+  @Workflow({ onFailure: "fail" })
   *checkout(plan: Plan, context: WorkflowContext): Steps<void> {
     yield* checkoutAt(this, plan, context)
   }
 
   /** The same steps. An effect that has used up its attempts suspends this workflow, until the operator acts. */
-  @Workflow({ onFailure: "suspend" })
+  @Workflow()
   *dispatch(plan: Plan, context: WorkflowContext): Steps<void> {
     yield* checkoutAt(this, plan, context)
   }
