@@ -3,7 +3,6 @@ import {
   type ActorContext,
   Command,
   crdt,
-  type HostEvent,
   lastWriteWins,
   leaderless,
   multiMaster,

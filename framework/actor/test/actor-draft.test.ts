@@ -11,50 +11,57 @@ import { mode, returned } from "./stage.ts"
 type Line = { n: number; link?: unknown }
 
 /** Each step takes a small number, and returns something that a proxy could get wrong. */
-const STEPS: Record<string, (it: Store, n: number) => unknown> = {
-  push: (it, n) => it.list.push({ n }),
-  pop: (it) => it.list.pop()?.n,
-  shift: (it) => it.list.shift()?.n,
-  unshift: (it, n) => it.list.unshift({ n, link: it.list[n] }),
-  splice: (it, n) => it.list.splice(n, 2, it.current, { n }).map((line) => ++line.n),
-  sort: (it) => it.list.sort((a, b) => b.n - a.n).length,
-  truncate: (it, n) => (it.list.length = Math.min(it.list.length, 6 + n)),
-  hole: (it, n) => delete it.ballast[n],
-  filter: (it, n) => (it.list = it.list.filter((line) => line.n !== n)).length,
-  change: (it, n) => it.list[n] && ++it.list[n].n,
-  select: (it, n) => (it.current = it.list[n] ?? it.current).n,
-  find: (it) => [it.list.indexOf(it.current), it.list.includes(it.current), it.tags.has(it.current)],
-  findNew(it, n) {
-    const line = { n }
-    it.list.push(line)
-    line.n++
-    return [it.list.at(-1) === line, it.list.lastIndexOf(line)]
+const STEPS: Record<string, (self: Store, n: number) => unknown> = {
+  push: (self, n) => self.list.push({ n }),
+  pop: (self) => self.list.pop()?.n,
+  shift: (self) => self.list.shift()?.n,
+  unshift: (self, n) => self.list.unshift({ n, link: self.list[n] }),
+  splice: (self, n) => self.list.splice(n, 2, self.current, { n }).map((line) => ++line.n),
+  sort(self) {
+    self.list.sort((a, b) => b.n - a.n)
   },
-  assign: (it, n) =>
-    (it.byName[`k${n}`] = { n, link: [new Set([it.current]), new Map([[it.current, it.list[n]]])] }).n,
-  unassign: (it, n) => delete it.byName[`k${n}`],
-  set: (it, n) => it.byId.set(n, it.current).size,
-  insert: (it, n) => ++it.byId.getOrInsertComputed(n, () => ({ n })).n,
-  remove: (it, n) => it.byId.delete(n),
-  clear: (it) => it.byId.clear(),
-  tag: (it) => it.tags.add(it.current).size,
-  untag: (it) => it.tags.delete(it.current),
-  clone: (it) => (it.current = structuredClone(it.current)).n,
-  addField: (it, n) => Reflect.set(it, `extra${n}`, [it.current]),
+  truncate: (self, n) => (self.list.length = Math.min(self.list.length, 6 + n)),
+  hole: (self, n) => Reflect.deleteProperty(self.ballast, n),
+  filter: (self, n) => (self.list = self.list.filter((line) => line.n !== n)).length,
+  change: (self, n) => self.list[n] && ++self.list[n].n,
+  select: (self, n) => (self.current = self.list[n] ?? self.current).n,
+  find: (self) => [
+    self.list.indexOf(self.current),
+    self.list.includes(self.current),
+    self.tags.has(self.current),
+  ],
+  findNew(self, n) {
+    const line = { n }
+    self.list.push(line)
+    line.n++
+    return [self.list.at(-1) === line, self.list.lastIndexOf(line)]
+  },
+  assign: (self, n) =>
+    (self.byName[`k${n}`] = { n, link: [new Set([self.current]), new Map([[self.current, self.list[n]]])] })
+      .n,
+  unassign: (self, n) => delete self.byName[`k${n}`],
+  set: (self, n) => self.byId.set(n, self.current).size,
+  insert: (self, n) => ++self.byId.getOrInsertComputed(n, () => ({ n })).n,
+  remove: (self, n) => self.byId.delete(n),
+  clear: (self) => self.byId.clear(),
+  tag: (self) => self.tags.add(self.current).size,
+  untag: (self) => self.tags.delete(self.current),
+  clone: (self) => (self.current = structuredClone(self.current)).n,
+  addField: (self, n) => Reflect.set(self, `extra${n}`, [self.current]),
   // A view cannot do the following steps.
-  freeze: (it) => Object.isFrozen(Object.freeze(it.ballast)),
-  freezeNew: (it, n) => (it.current = { n, link: Object.freeze([it.current]) }).n,
-  date: (it, n) => it.day.setTime(n),
-  bytes: (it, n) => it.bytes[n]!++,
-  union: (it) => it.tags.union(new Set([1])).size,
-  serialize: (it) => serialize(it.current).length > 0,
+  freeze: (self) => Object.isFrozen(Object.freeze(self.ballast)),
+  freezeNew: (self, n) => (self.current = { n, link: Object.freeze([self.current]) }).n,
+  date: (self, n) => self.day.setTime(n),
+  bytes: (self, n) => self.bytes[n]++,
+  union: (self) => self.tags.union(new Set([1])).size,
+  serialize: (self) => serialize(self.current).length > 0,
 }
 
 @Replicated({ name: "Store", version: 1, mode })
 class Store {
   ballast: Array<unknown> = Array.from({ length: 300 }, () => 0)
   list: Array<Line> = Array.from({ length: 8 }, (_, n) => ({ n }))
-  current = this.list[0]!
+  current = this.list[0]
   byName: Record<string, Line> = { k0: this.current, k1: { n: 1 }, k2: { n: 2 } }
   byId = new Map(this.list.map((line) => [line.n, line]))
   tags = new Set<unknown>([this.current, "last"])
@@ -63,24 +70,24 @@ class Store {
 
   @Command()
   run(steps: ReadonlyArray<readonly [string, number]>, fails: boolean): unknown {
-    const results = steps.map(([name, n]) => STEPS[name]!(this, n))
+    const results = steps.map(([name, n]) => STEPS[name](this, n))
     if (fails) throw new ActorError("No", results)
     return results
   }
 
   @Command()
   spoil(way: string): void {
-    SPOILERS[way]!(this)
+    SPOILERS[way](this)
   }
 
   @Query()
   look(steps: ReadonlyArray<readonly [string, number]>): unknown {
-    return steps.map(([name, n]) => STEPS[name]!(this, n))
+    return steps.map(([name, n]) => STEPS[name](this, n))
   }
 
   @Query()
   describe(): ReadonlyArray<string> {
-    return describeGraph(structuredClone({ ...this }))
+    return describeGraph(structuredClone(Object.entries(this)))
   }
 }
 
@@ -91,20 +98,20 @@ class Money {
   }
 }
 
-const SPOILERS: Record<string, (it: Store) => unknown> = {
-  "an instance": (it) => it.ballast.push(new Money()),
-  "an instance in a new object": (it) => it.ballast.unshift({ amount: new Money() }),
-  "a function in an object that it has just stored"(it) {
+const SPOILERS: Record<string, (self: Store) => unknown> = {
+  "an instance": (self) => self.ballast.push(new Money()),
+  "an instance in a new object": (self) => self.ballast.unshift({ amount: new Money() }),
+  "a function in an object that it has just stored"(self) {
     const line: Line = { n: 0 }
-    it.ballast[0] = line
+    self.ballast[0] = line
     line.link = () => 0
   },
-  "a symbol": (it) => it.ballast.splice(1, 0, Symbol.iterator),
-  "a symbol key": (it) => Reflect.set(it.ballast, Symbol.match, 1),
-  "a getter": (it) => Object.defineProperty(it.ballast, 0, { get: () => 1 }),
-  "a prototype": (it) => Object.setPrototypeOf(it.ballast, Money.prototype),
-  "a new list with an instance": (it) => (it.ballast = [...it.ballast, new Money()]),
-  "the actor itself": (it) => it.ballast.push(it),
+  "a symbol": (self) => self.ballast.splice(1, 0, Symbol.iterator),
+  "a symbol key": (self) => Reflect.set(self.ballast, Symbol.match, 1),
+  "a getter": (self) => Object.defineProperty(self.ballast, 0, { get: () => 1 }),
+  "a prototype": (self) => Object.setPrototypeOf(self.ballast, Money.prototype),
+  "a new list with an instance": (self) => (self.ballast = [...self.ballast, new Money()]),
+  "the actor itself": (self) => self.ballast.push(self),
 }
 
 const step = fc.tuple(fc.constantFrom(...Object.keys(STEPS)), fc.nat(7))
@@ -118,7 +125,7 @@ describe.each([
   ["a state machine", () => new StateMachineStage(Store)],
   ["a primary", () => new PrimaryStage(Store)],
 ])("a large actor at %s", (_, create) => {
-  it("gives the results and the state that a check of determinism gives, which uses no views", () => {
+  it("gives the results and the state that a check of determinism gives, which uses no views", async () => {
     const law = fc.property(commands, (all) => {
       const calls = [WARM_UP, ...all.map((args) => ({ member: "run", args }))]
       const [stage, reference] = [create(), new StateMachineStage(Store, "checked")]
@@ -126,7 +133,7 @@ describe.each([
       for (const one of [stage, reference]) one.store()
       expect(stage.disk).toEqual(reference.disk)
     })
-    fc.assert(law, { numRuns: runs(3000, 150) })
+    await fc.assert(law, { numRuns: runs(3000, 150) })
   })
 
   it.each(Object.keys(SPOILERS))("refuses a command that stores %s in a large field", (way) => {
@@ -146,7 +153,7 @@ describe("a query at a state machine in production", () => {
     const before = stage.call("describe")
     const outcomes = Object.keys(STEPS).map((name): Outcome => {
       const outcome = stage.call("look", [[name, 1]])
-      expect(outcome, name).toEqual(reference.call("look", [[name, 1]]))
+      expect([name, outcome]).toEqual([name, reference.call("look", [[name, 1]])])
       return outcome
     })
     expect(outcomes).toContainEqual(expect.objectContaining({ reason: "QueryChangedState" }))

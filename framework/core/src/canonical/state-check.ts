@@ -45,7 +45,7 @@ export interface StateChanges {
   /** The values that the call has stored below the actor's fields. */
   readonly written: Iterable<unknown>
   /** Whether an object was part of the state before the call. */
-  isChecked(value: object): boolean
+  readonly isChecked: (value: object) => boolean
 }
 
 /** Like {@link checkState}, but also checks the large fields: completely, or only their `changes`. */

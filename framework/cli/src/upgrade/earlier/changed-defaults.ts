@@ -22,7 +22,7 @@ export function changedDefaultsOf({
 }
 
 const CHANGES: ReadonlyArray<{
-  affects(method: ActorMethod, definition: ActorDefinition): boolean
+  readonly affects: (method: ActorMethod, definition: ActorDefinition) => boolean
   readonly effect: string
   readonly remedy: string
 }> = [
