@@ -62,7 +62,7 @@ export const VALUE_MUTANTS: ReadonlyArray<Mutant> = [
     name: "draft-hides-write",
     bug: "a failed command of a large actor keeps what it has written through a view",
     file: "actor/src/actor-draft.ts",
-    find: "this.hasWritten = true",
+    find: "if (!this.#isCommitted) this.log.save(target, entry)",
     replace: "",
     ...IN_WORLDS,
     seed: 0,

@@ -3,7 +3,7 @@ import type { ActorDefinition } from "./actor-class.ts"
 import { Membrane } from "./membrane.ts"
 import { type Collection, refill, type WriteLog } from "./write-log.ts"
 
-const { isMap, isProxy, isSet } = process.getBuiltinModule("node:util").types
+const { isDate, isMap, isProxy, isSet, isUint8Array } = process.getBuiltinModule("node:util").types
 
 /**
  * A stand-in for a large actor during one command. Its views write through to the actor's objects, and record each
@@ -13,13 +13,11 @@ const { isMap, isProxy, isSet } = process.getBuiltinModule("node:util").types
 export class ActorDraft extends Membrane implements StateChanges {
   readonly instance: object
   readonly written = new Set<unknown>()
-  /** Whether the command has changed an object that the draft shares with the actor. */
-  hasWritten = false
-  readonly #log: WriteLog | undefined
+  readonly log: WriteLog
   #isCommitted = false
 
-  /** Returns undefined if a field can have no view. A state machine passes no `log`, because it undoes by replay. */
-  static of(definition: ActorDefinition, actor: object, log?: WriteLog): ActorDraft | undefined {
+  /** Returns undefined if a field can have no view. */
+  static of(definition: ActorDefinition, actor: object, log: WriteLog): ActorDraft | undefined {
     try {
       return new ActorDraft(definition, actor, log)
     } catch {
@@ -27,9 +25,9 @@ export class ActorDraft extends Membrane implements StateChanges {
     }
   }
 
-  private constructor(definition: ActorDefinition, actor: object, log: WriteLog | undefined) {
+  private constructor(definition: ActorDefinition, actor: object, log: WriteLog) {
     super(definition)
-    this.#log = log
+    this.log = log
     this.instance = this.instanceFor(actor)
   }
 
@@ -63,8 +61,9 @@ export class ActorDraft extends Membrane implements StateChanges {
   override set(target: object, name: string | symbol, value: unknown, view: object): boolean {
     const isOwn = this.views.get(target) === view && !(target instanceof Map || target instanceof Set)
     if (!isOwn || typeof name === "symbol" || name === "__proto__") return this.abort()
-    const truncates = Array.isArray(target) && name === "length" && value !== target.length
-    this.#beforeWrite(target, truncates ? undefined : { key: name })
+    if (Array.isArray(target) && name === "length")
+      for (let i = Math.max(Number(value), 0); i < target.length; i++) this.#beforeWrite(target, { key: i })
+    this.#beforeWrite(target, { key: name })
     return Reflect.set(target, name, this.#store(value))
   }
 
@@ -103,6 +102,15 @@ export class ActorDraft extends Membrane implements StateChanges {
     }
   }
 
+  /** The command gets dates and bytes themselves, so that it can change them in place. */
+  protected override createView(original: object): object {
+    const isPlain = (): boolean => Object.isExtensible(original) && Reflect.ownKeys(original).length === 0
+    if (isDate(original) && isPlain()) super.expectUnchanged(isPlain)
+    else if (!isUint8Array(original)) return super.createView(original)
+    this.log.saveContents(original)
+    return original
+  }
+
   protected override expectUnchanged(): void {}
 
   /** A view that outlives a committed draft, as in a timer, returns the actor's own objects. */
@@ -114,8 +122,7 @@ export class ActorDraft extends Membrane implements StateChanges {
   #beforeWrite(target: object, entry?: { readonly key: unknown }): void {
     // The view of a frozen object has a copy as its target.
     if (!this.views.has(target)) this.abort()
-    this.hasWritten = true
-    if (!this.#isCommitted) this.#log?.save(target, entry)
+    if (!this.#isCommitted) this.log.save(target, entry)
   }
 
   /** Returns what to store for a value. A new object gets no view, so that it stays equal to the code's reference. */

@@ -154,11 +154,11 @@ export class Membrane implements ProxyHandler<object> {
     if (--this.#readsLeft < 0) this.abort()
     if (typeof value !== "object" || value === null) return value
     let view = this.views.get(value)
-    if (view === undefined) this.views.set(value, (view = this.#createView(value)))
+    if (view === undefined) this.views.set(value, (view = this.createView(value)))
     return view
   }
 
-  #createView(original: object): object {
+  protected createView(original: object): object {
     const table = copyOfTable(original)
     if (table !== undefined) {
       const contents = tableSlotOf(table)?.contents

@@ -2,19 +2,36 @@ export type Collection = Map<unknown, unknown> | Set<unknown>
 
 /** Saves the parts of objects that one command overwrites, and restores them in place. */
 export class WriteLog {
-  readonly #steps: Array<() => void> = []
+  /** Undefined once the log has given up. */
+  #steps: Array<() => void> | undefined = []
   /** The objects of which a step has a complete copy. */
   readonly #copied = new Set<object>()
+  readonly #atCollection: "copy" | "give up"
+
+  /** `atCollection` says what to do if only a copy of a whole collection, however large, could undo a write. */
+  constructor(atCollection: "copy" | "give up") {
+    this.#atCollection = atCollection
+  }
 
   /** Saves one property or entry. Without `entry`, it saves them all, which also restores their order. */
   save(target: object, entry: { readonly key: unknown } | undefined): void {
-    if (this.#copied.has(target)) return
+    if (entry === undefined && this.#atCollection === "give up") this.#steps = undefined
+    if (this.#steps === undefined || this.#copied.has(target)) return
     if (entry === undefined) this.#copied.add(target)
     this.#steps.push(entry === undefined ? restorerOfAll(target) : restorerOf(target, entry.key))
   }
 
-  undo(): void {
-    for (const step of this.#steps.toReversed()) step()
+  /** Saves a date or bytes, whose writes no proxy can see. */
+  saveContents(leaf: Date | Uint8Array): void {
+    if (leaf instanceof Uint8Array)
+      this.#steps?.push(leaf.set.bind(leaf, Uint8Array.prototype.slice.call(leaf)))
+    else this.#steps?.push(leaf.setTime.bind(leaf, leaf.getTime()))
+  }
+
+  /** Returns false, and changes nothing, if the log has given up. */
+  undo(): boolean {
+    for (const step of this.#steps?.toReversed() ?? []) step()
+    return this.#steps !== undefined
   }
 }
 

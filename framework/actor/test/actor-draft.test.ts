@@ -2,7 +2,7 @@ import { serialize } from "node:v8"
 import { Command, Query, Replicated } from "@lockstep/actor"
 import { ActorError, type Outcome } from "@lockstep/core"
 import * as fc from "fast-check"
-import { describe, expect, it } from "vitest"
+import { describe, expect, it, vi } from "vitest"
 import { runs } from "../../core/test/runs.ts"
 import { describeGraph } from "../../testing/src/workloads/odd-values.ts"
 import { PrimaryStage, StateMachineStage } from "./paged-stage.ts"
@@ -48,11 +48,11 @@ const STEPS: Record<string, (self: Store, n: number) => unknown> = {
   untag: (self) => self.tags.delete(self.current),
   clone: (self) => (self.current = structuredClone(self.current)).n,
   addField: (self, n) => Reflect.set(self, `extra${n}`, [self.current]),
+  date: (self, n) => self.day.setTime(n),
+  bytes: (self, n) => self.bytes[n]++,
   // A view cannot do the following steps.
   freeze: (self) => Object.isFrozen(Object.freeze(self.ballast)),
   freezeNew: (self, n) => (self.current = { n, link: Object.freeze([self.current]) }).n,
-  date: (self, n) => self.day.setTime(n),
-  bytes: (self, n) => self.bytes[n]++,
   union: (self) => self.tags.union(new Set([1])).size,
   serialize: (self) => serialize(self.current).length > 0,
 }
@@ -143,6 +143,24 @@ describe.each([
     expect(stage.call("spoil", way)).toMatchObject({ reason: "StateUnsupported" })
     expect(stage.call("describe")).toEqual(before)
   })
+})
+
+it("a primary runs a command once that changes a date or bytes of a large actor", () => {
+  const count = vi.spyOn(STEPS, "date")
+  const outcomes = new PrimaryStage(Store).batch([
+    WARM_UP,
+    {
+      member: "run",
+      args: [
+        [
+          ["date", 5],
+          ["bytes", 0],
+        ],
+        false,
+      ],
+    },
+  ])
+  expect([outcomes[1], count.mock.calls.length]).toEqual([returned([5, 0]), 1])
 })
 
 describe("a query at a state machine in production", () => {

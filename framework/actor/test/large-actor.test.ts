@@ -40,10 +40,11 @@ class Room {
   }
 
   @Command()
-  pop(refusal: "before" | "after" | "never"): number {
+  pop(refusal: "before" | "after" | "shifted" | "never"): number {
     if (refusal === "before") throw new ActorError("No")
+    if (refusal === "shifted") this.items.shift()
     this.items.pop()
-    if (refusal === "after") throw new ActorError("No")
+    if (refusal !== "never") throw new ActorError("No")
     return this.items.length
   }
 
@@ -173,7 +174,7 @@ describe("a large actor at a primary", () => {
 })
 
 describe("a large actor at a state machine", () => {
-  it("is rebuilt for a refusal only if the command has written first", () => {
+  it("is rebuilt for a refusal only if the command has changed the order of a collection", () => {
     const stage = new Stage("guarded", Room)
     const isRebuiltBy = (refusal: string): boolean => {
       stage.call(Room, "fill")
@@ -187,7 +188,7 @@ describe("a large actor at a state machine", () => {
       expect(stage.call(Room, "pop", "never")).toEqual(returned(1000))
       return before.items !== after.items
     }
-    expect(["before", "after"].map(isRebuiltBy)).toEqual([false, true])
+    expect(["before", "after", "shifted"].map(isRebuiltBy)).toEqual([false, false, true])
   })
 
   it("is not visited for a command, a query or a refusal", () => {

@@ -1,7 +1,8 @@
 import { Command, defineActors, type ExecutionResult, Executor, Query, Replicated } from "@lockstep/actor"
 import { decodeOutcomes, encode, type Mode } from "@lockstep/core"
 import { expect, it } from "vitest"
-import { returned } from "./stage.ts"
+import { PrimaryStage } from "./paged-stage.ts"
+import { mode, returned } from "./stage.ts"
 
 it("work that outlives an asynchronous command does not change the actor", async () => {
   const once = {
@@ -54,3 +55,31 @@ it("work that outlives an asynchronous command does not change the actor", async
   await new Promise((resolve) => setTimeout(resolve, 20))
   expect(await run("query", "legs")).toEqual(returned(["home"]))
 })
+
+it.each(["command", "query"])(
+  "work that a synchronous %s leaves behind cannot change the actor at a primary",
+  async (kind) => {
+    const late: Array<Promise<unknown>> = []
+    @Replicated({ name: "Late", mode })
+    class Late {
+      total = 0
+      @Command()
+      add(amount: number): number {
+        return (this.total += amount)
+      }
+      @Command()
+      command(): void {
+        late.push(Promise.resolve().then(() => (this.total += 7)))
+      }
+      @Query()
+      query(): void {
+        this.command()
+      }
+    }
+    const stage = new PrimaryStage(Late)
+    stage.value("add", 1)
+    stage.value(kind)
+    await late[0]
+    expect(stage.value("add", 0)).toBe(1)
+  },
+)

@@ -1,11 +1,15 @@
 import { inspect } from "node:util"
+import { ActorError } from "lockstep"
 import type { FailedRequest, GatewayOptions } from "./options.ts"
 import { Refusal } from "./problem.ts"
 
 export type FailureListener = (error: unknown, request: FailedRequest) => void
 
 /** Returns `onError` or its default. The result never throws, and reports a Refusal's cause in its place. */
-export function failureListenerOf({ onError = logFailures() }: GatewayOptions): FailureListener {
+export function failureListenerOf({
+  connect,
+  onError = logFailures(connect),
+}: GatewayOptions): FailureListener {
   return (error, request) => {
     try {
       onError(error instanceof Refusal ? (error.cause ?? error) : error, request)
@@ -18,7 +22,7 @@ export function failureListenerOf({ onError = logFailures() }: GatewayOptions): 
 const LINES_PER_SECOND_MAX = 10
 
 /** Writes to stderr. An outage fails every request, so the number of lines has a limit. */
-function logFailures(): FailureListener {
+function logFailures({ traceKeys }: GatewayOptions["connect"]): FailureListener {
   let [second, count] = [0, 0]
   return (error, { status, caller, target }) => {
     const now = Math.floor(performance.now() / 1000)
@@ -27,10 +31,20 @@ function logFailures(): FailureListener {
     if (count > LINES_PER_SECOND_MAX) return
     const isExpected = error instanceof Error && (status !== 500 || "_tag" in error)
     const subject = [status, target, caller && `for ${caller}`].filter(Boolean).join(" ")
+    const text = isExpected ? error.message : inspect(error)
     process.stderr.write(
-      printableLines(`lockstep gateway: ${subject}: ${isExpected ? error.message : inspect(error)}\n`),
+      printableLines(`lockstep gateway: ${subject}: ${traceKeys === true ? text : withoutData(error, text)}
+`),
     )
   }
+}
+
+/** Removes actors' keys from an error's text. The message of an actor's failure may also quote its state. */
+function withoutData(error: unknown, text: string): string {
+  if (error instanceof ActorError) return `the actor failed with ${error.code}`
+  return text.replaceAll(/\("(?:[^"\\]|\\.)*"\)|(?<=\brun_[\da-f]{20}_)[\w-]+/g, (key) =>
+    key.startsWith("(") ? "(…)" : "…",
+  )
 }
 
 /** Makes text safe for a terminal. Control characters become escapes such as `\u001b`, except line breaks and tabs. */

@@ -125,6 +125,13 @@ describe("large values", () => {
   })
 })
 
+it("refuses a misspelt idempotency key, with which a command would execute twice", async () => {
+  await using caller = await client()
+  expect(() => caller.actor(Purse, "a", { idempotency_key: "k" } as never)).toThrow(
+    'no option "idempotency_key"',
+  )
+})
+
 describe("an error thrown by an actor", () => {
   it("arrives as an ActorError with its code and its data", async () => {
     await using caller = await client()
