@@ -32,6 +32,7 @@ export {
   DefinitionError,
   newActor,
 } from "./definition.ts"
+export { queryChangedDetailOf } from "./kept-state.ts"
 export { requiredFields } from "./added-fields.ts"
 export { DELETED_ROW, isDeletedRow, isTombstone, TombstoneIndex } from "./deletion.ts"
 export { type Dependency, dependency, type InjectionToken, provide, type Provider } from "./dependency.ts"

@@ -81,7 +81,7 @@ export interface Workload {
   readonly allowedDeadLetters?: ReadonlySet<string>
   /** The methods without a result that replicas refuse, although the oracle executes them. */
   readonly refusals?: Readonly<Record<string, "always" | "sometimes">>
-  /** The reasons for which replicas may refuse a transaction. The oracle must then refuse it for the same one. */
+  /** The reasons for which replicas may refuse a transaction or a query. The oracle must then refuse it for the same one. */
   readonly allowedRefusals?: ReadonlySet<RefusalReason>
   /** Stands in for the outside effects of workflows. */
   readonly effects?: SimulatedEffects

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from "node:util"
 import {
   type ActorDefinition,
   CommandContext,
@@ -10,6 +11,7 @@ import {
   messageDenialReason,
   usesMessaging,
   copyOfActor,
+  queryChangedDetailOf,
 } from "@lockstep/actor"
 import {
   ActorError,
@@ -438,6 +440,8 @@ export class ReferenceExecutor {
     context.end()
     const actions = context.takeActions()
     if (hasOverflowed && before !== undefined) this.#actors.set(name, before)
+    if (actor !== stored && !isDeepStrictEqual(actor, copyOfActor(definition, stored)))
+      return { output: { threw: QUERY_CHANGED, data: null }, actions: undefined }
     const isKept = "returned" in output || (keepsFailures && !hasOverflowed)
     if (!isKept || member.kind === "query") return { output, actions: undefined }
     if (isDeleting(actions)) this.#actors.delete(name)
@@ -524,12 +528,17 @@ function refusal(code: string, detail: string): DeliveryResult {
   return { actions: undefined, failure: undefined, outcome: failureOutcome(code, detail) }
 }
 
+const QUERY_CHANGED = "QueryChangedState"
+
 /** Encodes a call's outcome as the replicas do. */
 function encodeOutput(output: CallOutput, { definition: { onError, values }, member }: Target): Uint8Array {
   if ("returned" in output) return encodeSettled({ value: output.returned }, undefined, values.wire)
   const writer = new ByteWriter(128)
-  writeThrownErrorOutcome(writer, output.threw, output.data ?? null, values.wire)
-  const isUndone = member.transaction !== undefined || (member.kind === "command" && onError !== "keep")
+  const isRefused = output.threw === QUERY_CHANGED
+  if (isRefused) writer.raw(encodeRefusedOutcome(QUERY_CHANGED, queryChangedDetailOf(member)))
+  else writeThrownErrorOutcome(writer, output.threw, output.data ?? null, values.wire)
+  const isUndone =
+    isRefused || member.transaction !== undefined || (member.kind === "command" && onError !== "keep")
   if (isUndone) markOutcomeRolledBack(writer, 0)
   return writer.take()
 }

@@ -27,8 +27,9 @@ class Scores {
 
   /** A common mistake: the query sorts the actor's own array. Replicas refuse it, unless the array is sorted. */
   @Query()
-  rank(): void {
+  best(): number {
     this.scores.sort((a, b) => b - a)
+    return this.scores[0] ?? 0
   }
 }
 
@@ -39,9 +40,9 @@ const SCORES: Workload = {
   checkHistory: undefined,
   unmodelled: new Set(),
   invariants: new Map(),
-  refusals: { rank: "sometimes" },
+  allowedRefusals: new Set(["QueryChangedState"]),
   next(random) {
-    const [member, key] = [random.pick(["add", "all", "all", "rank"]), random.pick(["a", "b"])]
+    const [member, key] = [random.pick(["add", "all", "all", "best"]), random.pick(["a", "b"])]
     return { member, key, args: member === "add" ? [random.integer(1, 99)] : [] }
   },
 }
