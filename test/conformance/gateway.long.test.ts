@@ -187,9 +187,9 @@ describe.each(FOUR_MODES)("the gateway of a %s class", (name, mode) => {
     })
   })
 
-  it("says that a refused command kept its changes", async () => {
+  it("says that a refused command changed nothing", async () => {
     const { body } = await send(gateways[0], "POST", `${actors}/full/add?amount=101`)
-    expect(body).toMatchObject({ status: 409, code: "TooMuch", tookEffect: "yes" })
+    expect(body).toMatchObject({ status: 409, code: "TooMuch", tookEffect: "no" })
   })
 })
 
