@@ -66,7 +66,7 @@ class Shop {
     return yield* context.run("ask", outgoing)
   }
 
-  @Workflow()
+  @Workflow({ onFailure: "fail" })
   *crash(context: WorkflowContext): Steps<void> {
     context.undo(context.actor(Bank, context.key).charge())
     yield* context.race([context.sleep(1), context.until(() => this.isPaid)])
