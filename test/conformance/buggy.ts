@@ -66,7 +66,7 @@ export function buggyIn(mode: ReplicationMode, mistake: Mistake, version: number
   const migrate = (state: { isOld?: boolean }) => (version === 2 && state.isOld === true && err(), state)
   const migrations = { ...(version > 1 && { 1: migrate }), ...(version > 2 && { 2: migrate }) }
   const inOrder = mode.state === undefined && { version, migrations, messaging: true }
-  const IfVoted = mode.traits.executes === "all" ? Workflow() : () => undefined
+  const IfVoted = mode.traits.executes === "all" ? Workflow({ onFailure: "fail" }) : () => undefined
 
   @Replicated({ name: `Buggy-${mistake}`, version: 1, mode, ...inOrder })
   class Buggy {

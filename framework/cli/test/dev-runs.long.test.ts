@@ -18,7 +18,7 @@ export class Counter {
     yield* context.sleep("1 day")
   }
   @Command() crash(): void { throw new TypeError("bad <call>") }
-  @Workflow() *slip(place: string, context: WorkflowContext): Steps<void> {
+  @Workflow({ onFailure: "fail" }) *slip(place: string, context: WorkflowContext): Steps<void> {
     if (place === "call") yield* context.actor(Counter, "d").crash()
     if (place === "child") yield* context.actor(Counter, "d").slip("inner")
     if (place === "effect") yield* context.run("mail", () => { throw new TypeError("bad <effect>") }, { attempts: 1 })

@@ -65,7 +65,7 @@ class Shop {
     return yield* context.actor(DeclaredOrder, context.key).ship("child")
   }
 
-  @Workflow()
+  @Workflow({ onFailure: "fail" })
   *fail(name: string, context: WorkflowContext): Steps<void> {
     yield* context.actor(Till, context.key).raise(name)
   }
