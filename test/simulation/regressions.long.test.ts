@@ -1,5 +1,7 @@
 // Each of these worlds has exposed a bug in a protocol or in a check.
+import { generateScenario, runScenario, type Scenario } from "@lockstep/testing"
 import { describe, expect, it } from "vitest"
+import type { SplitScenario } from "../../framework/testing/src/split/scenario.ts"
 import { runJob } from "./bundled-worker.ts"
 import { replays } from "./slices.ts"
 import type { Job } from "./worker.ts"
@@ -124,7 +126,22 @@ it("ends a move whose truncated roster too few voters can confirm", () => {
 })
 
 it("loses nothing when a kill blocks a rollout, and the old build returns", () => {
-  const { failures, faults } = run({ mode: "splits" }, 3726)
+  // The split skips a day while the rollout has stopped one voter, and then another voter is killed.
+  const world = generateScenario(3726, { mode: "splits" }) as SplitScenario<Scenario>
+  const aimed = {
+    ...world,
+    seed: 2,
+    operations: 10,
+    lateRate: 0,
+    aimedRate: 0,
+    hasReaders: false,
+    events: [{ kind: "crash", atMs: 1410, durationMs: 20, target: 0, amount: 0.9 }],
+    incidents: [
+      { kind: "rollout", atMs: 1000, group: 1 },
+      { ...world.incidents[2], atMs: 1140 },
+    ],
+  }
+  const { failures, faults } = runScenario(aimed)
   expect(failures).toEqual([])
   expect(faults["split: a rollout needs the old build"]).toBe(1)
 })
