@@ -49,7 +49,7 @@ const STEPS: Record<string, (self: Store, n: number) => unknown> = {
   clone: (self) => (self.current = structuredClone(self.current)).n,
   addField: (self, n) => Reflect.set(self, `extra${n}`, [self.current]),
   date: (self, n) => self.day.setTime(n),
-  bytes: (self, n) => self.bytes[n]++,
+  bytes: (self, n) => self.bytes.fill(1, n).readUInt8(0),
   // A view cannot do the following steps.
   freeze: (self) => Object.isFrozen(Object.freeze(self.ballast)),
   freezeNew: (self, n) => (self.current = { n, link: Object.freeze([self.current]) }).n,
@@ -61,7 +61,7 @@ const STEPS: Record<string, (self: Store, n: number) => unknown> = {
 class Store {
   ballast: Array<unknown> = Array.from({ length: 300 }, () => 0)
   list: Array<Line> = Array.from({ length: 8 }, (_, n) => ({ n }))
-  current = this.list[0]
+  current = this.list.at(0)!
   byName: Record<string, Line> = { k0: this.current, k1: { n: 1 }, k2: { n: 2 } }
   byId = new Map(this.list.map((line) => [line.n, line]))
   tags = new Set<unknown>([this.current, "last"])
@@ -70,19 +70,19 @@ class Store {
 
   @Command()
   run(steps: ReadonlyArray<readonly [string, number]>, fails: boolean): unknown {
-    const results = steps.map(([name, n]) => STEPS[name](this, n))
+    const results = steps.map(([name, n]) => STEPS[name]?.(this, n))
     if (fails) throw new ActorError("No", results)
     return results
   }
 
   @Command()
   spoil(way: string): void {
-    SPOILERS[way](this)
+    SPOILERS[way]?.(this)
   }
 
   @Query()
   look(steps: ReadonlyArray<readonly [string, number]>): unknown {
-    return steps.map(([name, n]) => STEPS[name](this, n))
+    return steps.map(([name, n]) => STEPS[name]?.(this, n))
   }
 
   @Query()
@@ -160,7 +160,7 @@ it("a primary runs a command once that changes a date or bytes of a large actor"
       ],
     },
   ])
-  expect([outcomes[1], count.mock.calls.length]).toEqual([returned([5, 0]), 1])
+  expect([outcomes[1], count.mock.calls.length]).toEqual([returned([5, 1]), 1])
 })
 
 describe("a query at a state machine in production", () => {
