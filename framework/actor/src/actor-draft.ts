@@ -1,4 +1,4 @@
-import type { StateChanges } from "@lockstep/core"
+import { asOwnWork, type StateChanges } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import { Membrane } from "./membrane.ts"
 import { type Collection, refill, type WriteLog } from "./write-log.ts"
@@ -35,7 +35,10 @@ export class ActorDraft extends Membrane implements StateChanges {
 
   /** Makes {@link instance} a real actor, by replacing each view with its original. Returns false if that is impossible. */
   commit(): boolean {
-    if (!this.isIntact) return false
+    return (this.#isCommitted = this.isIntact && asOwnWork(() => this.#replaceViews()))
+  }
+
+  #replaceViews(): boolean {
     const objects = new Set([this.instance, ...this.written])
     for (const object of objects) {
       if (typeof object !== "object" || object === null || ArrayBuffer.isView(object)) continue
@@ -43,7 +46,7 @@ export class ActorDraft extends Membrane implements StateChanges {
       const originalOf = (value: unknown): unknown => this.originals.get(value) ?? (objects.add(value), value)
       if (isProxy(object) || !replaceParts(object, originalOf)) return false
     }
-    return (this.#isCommitted = true)
+    return true
   }
 
   override get(target: object, name: string | symbol, view: object): unknown {

@@ -1,3 +1,5 @@
+import { asOwnWork } from "@lockstep/core"
+
 export type Collection = Map<unknown, unknown> | Set<unknown>
 
 /** Saves the parts of objects that one command overwrites, and restores them in place. */
@@ -30,7 +32,7 @@ export class WriteLog {
 
   /** Returns false, and changes nothing, if the log has given up. */
   undo(): boolean {
-    for (const step of this.#steps?.toReversed() ?? []) step()
+    asOwnWork(() => this.#steps?.toReversed().forEach((step) => step()))
     return this.#steps !== undefined
   }
 }
