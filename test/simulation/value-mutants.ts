@@ -59,9 +59,9 @@ export const VALUE_MUTANTS: ReadonlyArray<Mutant> = [
     seed: 0,
   },
   {
-    name: "draft-hides-write",
+    name: "view-hides-write",
     bug: "a failed command of a large actor keeps what it has written through a view",
-    file: "actor/src/actor-draft.ts",
+    file: "actor/src/recording-view.ts",
     find: "if (!this.#isCommitted) this.log.save(target, entry)",
     replace: "",
     ...IN_WORLDS,

@@ -8,7 +8,7 @@ import {
 } from "@lockstep/core"
 import { NO_ACTIONS } from "./action-context.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
-import type { ActorDraft } from "./actor-draft.ts"
+import type { RecordingView } from "./recording-view.ts"
 import { ActorPages } from "./actor-pages.ts"
 import { StagedPages } from "./staged-pages.ts"
 import { type ActorKeys, isKeptOverBacklog, Refusal } from "./admission.ts"
@@ -34,8 +34,8 @@ export interface AdmittedCommand {
   readonly keyed: IdempotentCall | undefined
   /** Restores the actor's state from before this command. Set only if the command may have to be undone. */
   readonly restore: RestoreActor | undefined
-  /** Set if the command runs on a draft, which takes the place of a copy. */
-  readonly draft?: ActorDraft
+  /** Set if the command runs on a recording view, which takes the place of a copy. */
+  readonly recording?: RecordingView
 }
 
 /**
@@ -111,8 +111,8 @@ export function admitCommand(job: Job, index: number, actor: JobActor): Admitted
   const answer = admission.decide(method, sent, loaded.instance, keyed && keysOf(definition), origin)
   if (answer !== undefined) return writeAnswer(job, index, loaded, answer)
   const args = argumentsOf(sent)
-  const drafted = draftFor(job, loaded, member)
-  if (drafted !== undefined) return { command, member, loaded, args, keyed, ...drafted }
+  const recorded = recordingFor(job, loaded, member)
+  if (recorded !== undefined) return { command, member, loaded, args, keyed, ...recorded }
   const restore = savepointFor(job, loaded, member, backlog)
   if (restore instanceof Unsupported) return refuse("StateUnsupported", restore.message)
   return { command, member, loaded, args, keyed, restore }
@@ -153,16 +153,16 @@ function answerOperator(job: Job, index: number, loaded: LoadedActor): void {
   outlet.report(() => observer?.written?.({ type: definition.type, key: target.key }, write))
 }
 
-/** Begins a draft if a command would otherwise copy a large actor. Views must not reach asynchronous code. */
-function draftFor(
+/** Begins a recording view if a command would otherwise copy a large actor. Views must not reach asynchronous code. */
+function recordingFor(
   { parts }: Job,
   loaded: LoadedActor,
   member: ActorMethod,
-): ReturnType<LoadedActor["beginDraft"]> {
+): ReturnType<LoadedActor["beginRecording"]> {
   if (loaded.largeFields === undefined || loaded.definition.onError !== "rollback") return undefined
   const isSynchronous = !member.isAsynchronous && !parts.returningPromises.has(member)
   return member.kind === "command" && isSynchronous && !parts.undone.has(member)
-    ? loaded.beginDraft()
+    ? loaded.beginRecording()
     : undefined
 }
 

@@ -28,7 +28,7 @@ export interface ExecutorParts extends ActorSurroundings {
   readonly admission: Admission
   /** The methods that have returned a promise, whether or not they are declared `async`. */
   readonly returningPromises: Set<ActorMethod>
-  /** The methods that have overflowed the stack, left something other than data, or failed on a draft. Each of their calls gets a savepoint. */
+  /** The methods that have overflowed the stack, left something other than data, or failed on a recording view. Each of their calls gets a savepoint. */
   readonly undone: Set<ActorMethod>
 }
 

@@ -1,4 +1,4 @@
-import { existsSync, readdirSync } from "node:fs"
+import { readdirSync, statSync } from "node:fs"
 import { basename, join } from "node:path"
 import { type ActorClass, defineActor, WrongBuild } from "@lockstep/actor"
 import type { AcceptedRisk } from "@lockstep/nats"
@@ -71,5 +71,7 @@ function readHistories({ dataDir, replica }: OwnFiles): ReadonlyArray<HistoryFil
 }
 
 function pathsIn(folder: string): ReadonlyArray<string> {
-  return existsSync(join(folder, "/")) ? readdirSync(folder).map((name) => join(folder, name)) : []
+  return statSync(folder, { throwIfNoEntry: false })?.isDirectory()
+    ? readdirSync(folder).map((name) => join(folder, name))
+    : []
 }

@@ -82,7 +82,7 @@ class Cellar extends Shelf {
 @Replicated({ ...options, name: "simulation/Vault", messaging: true, onError: "rollback" })
 class Vault extends Cellar {}
 
-/** Is so large that its commands run on drafts. */
+/** Is so large that its commands run on recording views. */
 @Replicated({ ...options, name: "simulation/Warehouse", messaging: true })
 class Warehouse extends Cellar {
   ballast = Array.from({ length: 300 }, () => 0)

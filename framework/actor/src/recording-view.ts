@@ -8,18 +8,18 @@ const { isDate, isMap, isProxy, isSet, isUint8Array } = process.getBuiltinModule
 /**
  * A stand-in for a large actor during one command. Its views write through to the actor's objects, and record each
  * write, so that checking or undoing the command need not visit the whole state. Fields and tables change only in
- * {@link instance}. Unless the draft `isIntact` afterwards, the command must be undone and run on a real actor.
+ * {@link instance}. Unless the recording view `isIntact` afterwards, the command must be undone and run on a real actor.
  */
-export class ActorDraft extends Membrane implements StateChanges {
+export class RecordingView extends Membrane implements StateChanges {
   readonly instance: object
   readonly written = new Set<unknown>()
   readonly log: WriteLog
   #isCommitted = false
 
   /** Returns undefined if a field can have no view. */
-  static of(definition: ActorDefinition, actor: object, log: WriteLog): ActorDraft | undefined {
+  static of(definition: ActorDefinition, actor: object, log: WriteLog): RecordingView | undefined {
     try {
-      return new ActorDraft(definition, actor, log)
+      return new RecordingView(definition, actor, log)
     } catch {
       return undefined
     }
@@ -116,7 +116,7 @@ export class ActorDraft extends Membrane implements StateChanges {
 
   protected override expectUnchanged(): void {}
 
-  /** A view that outlives a committed draft, as in a timer, returns the actor's own objects. */
+  /** A view that outlives the commit, as in a timer, returns the actor's own objects. */
   protected override wrap<Value>(value: Value): Value {
     return this.#isCommitted ? value : super.wrap(value)
   }
