@@ -67,10 +67,8 @@ describe.each(WITH_MESSAGING)("a table with %s", (_name, mode) => {
     await ledger.appendLater(500)
     await expect.poll(() => ledger.page(Infinity), LONG).toEqual(["line 999", "line 998"])
     await ledger.correct(9, "corrected")
-    const relaxed: object = mode.traits.reads.includes("eventual")
-      ? ({ consistency: "eventual" } as const)
-      : { maxStalenessMs: 5000 }
-    expect(await client.actor(Ledger, "a", relaxed).page(10)).toEqual(["corrected", "line 8"])
+    const relaxed = mode.traits.reads.includes("eventual") ? ("eventual" as const) : { maxStalenessMs: 5000 }
+    expect(await client.actor(Ledger, "a", { reads: relaxed }).page(10)).toEqual(["corrected", "line 8"])
     await group.stopAll()
     await group.startAll()
     expect([await ledger.page(10), await ledger.append(1)]).toEqual([["corrected", "line 8"], 1001])

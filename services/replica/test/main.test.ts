@@ -44,7 +44,7 @@ describe("the replica program", () => {
     expect(await get(`${String(health)}/ready`)).toMatchObject({ status: 200, body: { caughtUp: true } })
     const { status, body } = await get(`${String(health)}/status`)
     expect([status, body]).toMatchObject([200, { replica: "r0", group: "healthy", live: true }])
-    expect(JSON.stringify(body)).toMatch(/"applied":2,"chain":"[0-9a-f]{64}".*"executed":1/)
+    expect(JSON.stringify(body)).toMatch(/"applied":3,"chain":"[0-9a-f]{64}".*"executed":1/)
     expect(await get(`${String(health)}/elsewhere`)).toMatchObject({ status: 404 })
     replica.kill("SIGTERM")
     expect(await replica.ended).toBe(0)
