@@ -11,7 +11,7 @@ export class RandomStream {
   /** Returns the next 32 bits as an unsigned integer. */
   readonly #next: () => number
 
-  /** Without a `secret`, whoever knows the seed can compute the values. */
+  /** Derives the values from the seed and the `secret`. Anyone who knows the seed can compute them if there is no secret. */
   constructor(secret: string | undefined, seed: string) {
     this.#next = secret === undefined ? publicWordsOf(seed) : secretWordsOf(secret, seed)
   }

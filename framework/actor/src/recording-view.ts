@@ -52,7 +52,7 @@ export class RecordingView extends Membrane implements StateChanges {
   override get(target: object, name: string | symbol, view: object): unknown {
     const isNative = Array.isArray(target) && (MOVING.has(name) || SEARCHING.has(name))
     if (!isNative) return super.get(target, name, view)
-    // Through the view, these methods would wrap every item that they move or compare.
+    // These methods run on the original array, because the view would wrap every item that they move or compare.
     return (...args: Array<unknown>): unknown => {
       if (MOVING.has(name)) this.#beforeWrite(target)
       const originals = args.map((one) => (MOVING.has(name) ? this.#store(one) : this.#originalOf(one)))

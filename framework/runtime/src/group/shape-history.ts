@@ -63,7 +63,7 @@ interface History {
   readonly hosted: ReadonlyArray<string>
   /** The classes that have left the group, and have not returned. Their rows may remain. */
   readonly removed: ReadonlyArray<string>
-  /** With erasure-coded checkpoints, the `code` of the build that has run under each set of class versions. */
+  /** The `code` of the build that has run under each set of class versions. Only erasure-coded groups record it. */
   readonly codes?: Readonly<Record<string, Digest>> | undefined
 }
 

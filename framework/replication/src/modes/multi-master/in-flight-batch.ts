@@ -18,7 +18,7 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
    * batch has certainly not been executed anywhere.
    */
   sentTo: ReplicaIncarnation | undefined
-  /** When the batch was first sent to `sentTo`. */
+  /** The time at which the batch was first sent to `sentTo`. */
   sentAtMs = 0
   /**
    * The ids of those transmissions of this batch that a replica may have received. Each send or resend has

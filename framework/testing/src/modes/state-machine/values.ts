@@ -55,7 +55,7 @@ class Cellar extends Shelf {
     this.seen = digest(this.seen + typeof this.lines[0])
   }
 
-  /** Under rules 5, this is kept if the field has been large since the last checkpoint. */
+  /** Stores a function in a small list. Rules 5 keep it if the field has been large since the last checkpoint. */
   @Command()
   shrink(): void {
     this.lines = [Math.abs]
@@ -82,7 +82,7 @@ class Cellar extends Shelf {
 @Replicated({ ...options, name: "simulation/Vault", messaging: true, onError: "rollback" })
 class Vault extends Cellar {}
 
-/** Is so large that its commands run on recording views. */
+/** An actor that is so large that its commands run on recording views. */
 @Replicated({ ...options, name: "simulation/Warehouse", messaging: true })
 class Warehouse extends Cellar {
   ballast = Array.from({ length: 300 }, () => 0)
