@@ -61,11 +61,13 @@ describe.each(FOUR_MODES)("with %s", (_name, mode) => {
     await using _ = group
     await using client = await group.connect()
     const actor = client.actor(Careless, "a")
-    expect([await actor.leave(), await actor.peek()]).toEqual(["done", "seen"])
+    const endOf = (call: Promise<string>): Promise<string> => call.catch(({ code }) => code)
+    const [left, seen] = mode.traits.executes === "all" ? ["AsyncCommand", "AsyncCommand"] : ["done", "seen"]
+    expect([await endOf(actor.leave()), await endOf(actor.peek())]).toEqual([left, seen])
     await reported(/^Careless\/leave .*left behind has failed.*RangeError: left behind/s)
     await reported(/^Careless\/peek .*left by a query/s)
-    await Promise.all([...Array.from({ length: 30 }, () => actor.idle()), actor.leave()])
-    expect(await actor.leave()).toBe("done")
+    await Promise.all([...Array.from({ length: 30 }, () => actor.idle()), endOf(actor.leave())])
+    expect(await endOf(actor.leave())).toBe(left)
   })
 })
 
@@ -124,7 +126,11 @@ it("a state machine reports the rejections of its other code, and an effect's at
     *place(context: WorkflowContext): Steps<unknown> {
       reject("workflow")
       yield* context.until(() => reject("condition"))
-      yield* context.actor(Order, "b").note()
+      try {
+        yield* context.actor(Order, "b").note()
+      } catch {
+        // The handler is refused for its promise.
+      }
       const charge = async (): Promise<void> => {
         await sleep(1)
         context.log.info("charging")

@@ -49,7 +49,7 @@ export interface ActorDefinition {
   readonly archivesKeys: boolean
   /** Whether a full actor without `idempotencyPeriod` forgets its oldest idempotency keys. If not, it refuses new ones. */
   readonly evictsKeys: boolean
-  /** Whether a state machine undoes a command that leaves asynchronous code behind, and a transaction with a promise. */
+  /** Whether a state machine undoes and refuses a call that creates a promise. */
   readonly refusesPromises: boolean
   /** Whether a query, or a command that was rolled back, leaves a new actor behind. */
   readonly isCreatedByAnyCall: boolean

@@ -98,14 +98,12 @@ export class ActorMethodInvoker {
     position: CommandPosition,
   ): void {
     const start = writer.length
-    const { created, chained } = guardedPromises
+    const { created } = guardedPromises
     this.mustUndo = false
     this.#call(writer, method, resident, args, position)
-    if (guardedPromises.created > created && method.definition.refusesPromises && !this.mustUndo) {
-      // Late code would change the actor at another point on each replica. Any promise can swallow a callee's refusal.
-      const isLate = guardedPromises.chained > chained && method.member.kind === "command"
-      if (isLate || position.transaction !== undefined) return this.#refusePromise(writer, start, method)
-    }
+    // Late code would change the actor at another point on each replica, and any promise can swallow a refusal.
+    if (guardedPromises.created > created && method.definition.refusesPromises && !this.mustUndo)
+      return this.#refusePromise(writer, start, method)
     const size = writer.length - start
     if (size <= RESULT_BYTES_MAX) return
     writer.truncate(start)

@@ -328,6 +328,17 @@ describe.each(["guarded", "checked"] as const)("a transaction with determinism: 
     expect(balances("a")).toEqual([101])
   })
 
+  it("like any command, is undone if an async callback has swallowed its refusal", async () => {
+    const { call, balances } = bank()
+    call("a", "deposit", 1)
+    const promises: Array<Promise<number>> = []
+    const withdrawAll = script((self) => void promises.push(...[60, 60].map(async (n) => self.withdraw(n))))
+    const outcome = call("a", "runAlone", withdrawAll)
+    await Promise.allSettled(promises)
+    expect(outcome).toEqual(refused("AsyncCommand", "runAlone created a promise"))
+    expect(balances("a")).toEqual([101])
+  })
+
   it("may log through a sink that creates promises", () => {
     const { paged, run } = bank()
     paged.stage.position = { observer: { log: () => void Promise.resolve() } as never }
