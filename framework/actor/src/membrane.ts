@@ -1,3 +1,4 @@
+import v8 from "node:v8"
 import { type CanonicalValue, copyOfTable, decode, encode, tableSlotOf } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import { hasPrivateMethods } from "./private-field.ts"
@@ -62,14 +63,20 @@ export class Membrane implements ProxyHandler<object> {
     return instance
   }
 
-  /** Runs code that uses the views. It replaces `structuredClone` meanwhile, which rejects proxies. */
+  /** Runs code that uses the views. It wraps `structuredClone` and V8's serializer meanwhile, which reject proxies. */
   run<Result>(code: () => Result): Result {
-    const { structuredClone } = globalThis
+    const [{ structuredClone }, serializer] = [globalThis, v8.Serializer.prototype]
+    const { writeValue } = serializer
+    const unwrap = (value: unknown): unknown => this.unwrap(value)
     globalThis.structuredClone = (value, options) => structuredClone(this.unwrap(value), options)
+    serializer.writeValue = function (value) {
+      return writeValue.call(this, unwrap(value))
+    }
     try {
       return code()
     } finally {
       globalThis.structuredClone = structuredClone
+      serializer.writeValue = writeValue
     }
   }
 

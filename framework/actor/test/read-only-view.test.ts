@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from "node:util"
-import { serialize } from "node:v8"
+import { deserialize, serialize } from "node:v8"
 import { defineActor, Query, Replicated } from "@lockstep/actor"
 import { ActorError, encode, encodeState, type Mode } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
@@ -57,6 +57,7 @@ describe("a read-only view", () => {
     ["dates and bytes", (d) => [d.date.toISOString(), Buffer.from(d.bytes).toString("hex")]],
     ["a frozen object", (d) => ({ ...d.frozen })],
     ["JSON", (d) => JSON.stringify(d)],
+    ["V8's serializer", (d) => deserialize(serialize({ list: d.list, map: d.map }))],
     ["a clone that it changes", (d) => structuredClone({ top: d.list.slice(), map: d.map }).top.map(spoil)],
   ])("gives the actor's own result for %s", (_, code) => {
     expect(encode(onView(code))).toEqual(encode({ value: code(new Depot()) }))
@@ -77,7 +78,7 @@ describe("a read-only view", () => {
     ["changes bytes", (d) => new DataView(d.bytes.buffer).setUint8(0, 9)],
     ["writes inside a frozen object", (d) => spoil(d.frozen.inner)],
     ["catches the error of its write", (d) => expect(() => d.list.pop()).toThrow("read-only")],
-    ["passes it to native code", (d) => serialize(d.list)],
+    ["passes it to native code", (d) => Map.prototype.has.call(d.map, "a")],
     ["compares Maps natively", (d) => isDeepStrictEqual(d.map, d.other)],
     ["returns a promise", async (d) => d.count],
   ])("gives no result, and keeps the actor, if the code %s", (_, code) => {
