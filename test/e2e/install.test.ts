@@ -1,8 +1,9 @@
-import { existsSync, globSync, readFileSync, writeFileSync } from "node:fs"
+import { existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { isBuiltin } from "node:module"
 import { dirname, join } from "node:path"
 import { parseSync } from "rolldown/utils"
 import { describe, expect, it } from "vitest"
+import { tsconfigOf } from "../../framework/cli/src/init/templates.ts"
 import { codeBlocksOf } from "../manual/markdown.ts"
 import { type ExportTarget, manifest, run, TSC, useInstallation } from "./installation.ts"
 
@@ -24,6 +25,16 @@ describe("the installed package", () => {
     writeFileSync(join(folder, "tsconfig.json"), block("json", "docs/guides/setup.md"))
     run(folder, process.execPath, TSC, "--skipLibCheck", "false")
     expect(run(folder, process.execPath, "counter.mjs")).toBe(block("text"))
+  })
+
+  it("compiles what Node has, such as Temporal, with the tsconfig.json that init writes", () => {
+    mkdirSync(join(folder, "app/src"), { recursive: true })
+    writeFileSync(join(folder, "app/tsconfig.json"), tsconfigOf("src/actors.ts"))
+    const program =
+      'export const days = new Map().getOrInsert("due", Temporal.PlainDate.from("2027-01-09"))\n'
+    writeFileSync(join(folder, "app/src/actors.ts"), program)
+    expect(run(folder, process.execPath, TSC, "-p", "app")).toBe("")
+    rmSync(join(folder, "app"), { recursive: true })
   })
 
   it("returns the same module from require() as from import()", () => {

@@ -96,10 +96,10 @@ export class Project implements AsyncDisposable {
     await Promise.all(this.#clients.splice(0).map((client) => client.close()))
   }
 
-  /** Runs the `lockstep` command. Rejects with its error output if it fails. */
-  async run(...args: ReadonlyArray<string>): Promise<void> {
+  /** Runs the `lockstep` command, and returns its output. Rejects with its error output if it fails. */
+  async run(...args: ReadonlyArray<string>): Promise<string> {
     const program = [this.path("node_modules/lockstep/dist/cli.js"), ...args]
-    await promisify(execFile)(this.#node, program, { cwd: this.folder })
+    return (await promisify(execFile)(this.#node, program, { cwd: this.folder })).stdout
   }
 
   /** Ends all servers and replicas with SIGKILL. */

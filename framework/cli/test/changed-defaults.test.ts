@@ -8,6 +8,7 @@ import {
   type WorkflowContext,
 } from "lockstep"
 import { expect, it } from "vitest"
+import { z } from "zod"
 import { changedDefaultsOf } from "../src/upgrade/earlier/changed-defaults.ts"
 
 @Replicated({ name: "Login", messaging: true })
@@ -18,7 +19,7 @@ class Login {
   @Command({ transaction: "group" })
   move(): void {}
 
-  @Query()
+  @Query({ returns: z.void() })
   read(): void {}
 
   @Workflow()
@@ -42,6 +43,7 @@ it("lists each class and method whose default changes, while a replica runs 0.3.
     expect.stringMatching(/^Login \(attempt\): a command that throws .* onError: "keep"\.$/),
     expect.stringMatching(/^Login \(remind\): .* onFailure: "fail"\.$/),
     expect.stringMatching(/^Login \(attempt\): .* events: \{ allow \}\.$/),
+    expect.stringMatching(/^Login \(read\): .* only the fields that `returns` declares/),
     expect.stringMatching(/^Stock \(take\): .* inSyncMin: 1\.$/),
   ])
 })

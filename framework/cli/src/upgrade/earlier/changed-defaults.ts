@@ -51,4 +51,9 @@ const CHANGES: ReadonlyArray<{
     effect: "a caller that may not call these can no longer subscribe to the class's events",
     remedy: "To name the subscribers, write events: { allow }",
   },
+  {
+    affects: ({ returns, workflow }) => (workflow?.returns ?? returns) !== undefined,
+    effect: "a call by name, as through the gateway, now gets only the fields that `returns` declares",
+    remedy: "Declare all that such callers need",
+  },
 ]
