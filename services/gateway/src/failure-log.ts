@@ -32,10 +32,8 @@ function logFailures({ traceKeys }: GatewayOptions["connect"]): FailureListener 
     const isExpected = error instanceof Error && (status !== 500 || "_tag" in error)
     const subject = [status, target, caller && `for ${caller}`].filter(Boolean).join(" ")
     const text = isExpected ? error.message : inspect(error)
-    process.stderr.write(
-      printableLines(`lockstep gateway: ${subject}: ${traceKeys === true ? text : withoutData(error, text)}
-`),
-    )
+    const shown = traceKeys === true ? text : withoutData(error, text)
+    process.stderr.write(printableLines(`lockstep gateway: ${subject}: ${shown}\n`))
   }
 }
 

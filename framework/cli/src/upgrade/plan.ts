@@ -1,6 +1,6 @@
 import { type ActorClass, defineActor } from "@lockstep/actor"
 import { LogUnavailable, UnknownGroup } from "@lockstep/nats"
-import { blockerIn } from "@lockstep/operator"
+import { blockerIn, runsMode } from "@lockstep/operator"
 import {
   type GroupStatusSnapshot,
   describeStuckCall,
@@ -140,14 +140,7 @@ export function checkRollable(group: GroupUpgrade): void {
   // The running build must finish its part of the log before another can take over.
   if (stuck !== undefined)
     throw refusal(`${label}${printable(stuck.found)}`, `${stuck.remedy}. Then run the same command again`)
-  // Each synchronous primary applies its own `inSyncMin`, so replicas may differ in it.
-  const hasOwnQuorum = mode.rules["replication"] === "synchronous"
-  if (
-    before.replicas.length > 0 &&
-    !before.replicas.some(
-      (one) => one.mode.kind === mode.kind && (hasOwnQuorum || one.mode.quorum === mode.quorum),
-    )
-  )
+  if (before.replicas.length > 0 && !before.replicas.some((one) => runsMode(one, mode)))
     throw refusal(
       `${label}the new code declares a different replication mode or quorum size than the running group uses`,
       "keep the current mode and quorum, or create a new group",

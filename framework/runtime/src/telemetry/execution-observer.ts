@@ -57,7 +57,6 @@ export class ExecutionObserver implements CommandObserver {
   readonly #activity: ActivityRecorder
   readonly #log: ActorLogWriter
   readonly #isDev: boolean
-  /** The time of the last report of evicted idempotency keys, by class. */
   /** The imports that have not been reported yet, by class. */
   readonly #imports = new Map<string, { created: number; changed: number }>()
 
