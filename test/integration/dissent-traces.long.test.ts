@@ -96,6 +96,15 @@ describe("a replica that returns wrong results", () => {
     expect(vote?.attributes["lockstep.votes.dissent"]).toBe(1)
   })
 
+  /** Returns the position of the entry that the replicas have traced. The partition's secret takes up to three entries. */
+  function seqOf([first]: ReadonlyArray<{ readonly span: ReceivedSpan }>): number {
+    const seq = Number(
+      first?.span.attributes.find(({ key }) => key === "lockstep.log.seq")?.value["intValue"],
+    )
+    expect(seq).toBeGreaterThan(RIGHT + 2)
+    return seq
+  }
+
   type Run = Awaited<ReturnType<typeof lying>>
   /** The number of `apply` spans received; 0 until the vote span, which links to them, has ended. */
   const applied = (run: Run): number =>
@@ -112,9 +121,12 @@ describe("a replica that returns wrong results", () => {
     expect(call?.kind).toBe(SpanKind.CLIENT)
     expect(call?.parentSpanContext).toMatchObject(parent)
     expect(call?.spanContext().traceId).toBe(parent.traceId ?? call?.spanContext().traceId)
-    expect(call?.attributes).toMatchObject({ "lockstep.log.seq": RIGHT + 2, "lockstep.votes.dissent": 1 })
     expect([send, vote].map((span) => span !== undefined && isBelow(span, call))).toEqual([true, true])
     const processed = run.received("process cmd.main.0")
+    expect(call?.attributes).toMatchObject({
+      "lockstep.log.seq": seqOf(processed),
+      "lockstep.votes.dissent": 1,
+    })
     expect(processed.map(({ instance }) => instance).toSorted()).toEqual(["r0", "r1", "r2"])
     for (const { span } of processed)
       expect([span.traceId, span.parentSpanId]).toEqual([
@@ -171,8 +183,8 @@ describe("a replica that returns wrong results", () => {
     const [send] = named("send cmd.main.0")
     expect(spans()).toHaveLength(2)
     expect(call?.parentSpanContext).toMatchObject({ traceId: unsampled.traceId, spanId: unsampled.spanId })
-    expect(call?.attributes).toMatchObject({ "lockstep.log.seq": RIGHT + 2, "error.type": "Diverged" })
     const processed = receiver.spans.filter(({ span }) => span.name === "process cmd.main.0")
+    expect(call?.attributes).toMatchObject({ "lockstep.log.seq": seqOf(processed), "error.type": "Diverged" })
     expect(processed.map(({ instance }) => instance).toSorted()).toEqual(["r0", "r1", "r2"])
     expect(new Set(processed.map(({ span }) => span.parentSpanId))).toEqual(
       new Set([send?.spanContext().spanId]),

@@ -100,7 +100,7 @@ describe("applying the log", () => {
   it("does not count as lag during a replay", async () => {
     await using run = await setUp(100, false)
     await run.wallet.deposit(1n)
-    await expect.poll(() => values(run.meters, METRICS.applied), soon).toMatchObject({ r1: 3 })
+    await expect.poll(() => run.group.hosts.map(({ status }) => status[0]?.executed), soon).toEqual([1, 1, 1])
     const { r1: before = 0 } = await values(run.meters, METRICS.applyLag)
     expect(before).toBeGreaterThan(0)
     await run.group.stop("r1")

@@ -62,7 +62,7 @@ describe("a traced state machine call", () => {
     expect(replay?.attributes).toMatchObject({
       "lockstep.replica": "r1",
       "lockstep.replay.from": 0,
-      "lockstep.replay.to": 6,
+      "lockstep.replay.to": named("process cmd.main.0").at(-1)?.attributes["lockstep.log.seq"],
       "lockstep.replay.commands": 5,
     })
   })

@@ -28,6 +28,7 @@ describe("a call without a quorum of equal votes", () => {
     await group.replica("r1").kill()
     await expect(ledger.record("traced")).rejects.toThrow(NoQuorum)
     const call = spans().find(({ status }) => status.code === SpanStatusCode.ERROR)
+    const answered = spans().find(({ name }) => name === "test/Ledger/record")
     const [traced, ...others] = logged()
     expect(others).toEqual([])
     expect(traced?.severityNumber).toBe(SeverityNumber.WARN)
@@ -41,7 +42,7 @@ describe("a call without a quorum of equal votes", () => {
       "lockstep.votes.match": 1,
       "lockstep.votes.dissent": 0,
       "lockstep.votes.missing": 2,
-      "lockstep.log.seq": 3,
+      "lockstep.log.seq": Number(answered?.attributes["lockstep.log.seq"]) + 1,
     })
     records.reset()
     const calls = Array.from({ length: 10 }, (_, i) => context.with(unseen, () => ledger.record(`${i}`)))

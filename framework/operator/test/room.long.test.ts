@@ -44,7 +44,7 @@ async function problemOf(connection: Connection, ...changes: ReadonlyArray<Strea
 }
 
 it.for([
-  ["one server", 1, { server: "100MB" }, /server \w+ would need 101 MiB .* 100 MiB/],
+  ["one server", 1, { server: "100MB" }, /server \S+ would need 101 MiB .* 100 MiB/],
   ["three servers", 3, { server: "100MB" }, /server n0 would need 101 MiB .* 100 MiB/],
   ["an account", 1, { account: "{ max_file: 100MB }" }, /account would need 101 MiB .* 100 MiB/],
   [
