@@ -176,7 +176,7 @@ describe("under lockstep dev", () => {
     expect(JSON.parse(thrown.stdout).error).toMatchObject({
       code: "TooMuch",
       data: { limit: { $bigint: "100" } },
-      tookEffect: "yes",
+      tookEffect: "no",
     })
   })
 
