@@ -26,7 +26,7 @@ if (process.argv.includes("frozen.backup")) {
 function define(type, group, workflow) {
   const mark = (kind, name) => kind()(type.prototype, name, Object.getOwnPropertyDescriptor(type.prototype, name))
   mark(lockstep.Command, "confirm")
-  mark(lockstep.Workflow, workflow)
+  mark(() => lockstep.Workflow({ onFailure: "fail" }), workflow)
   lockstep.Replicated({ name: type.name, group, version: 1, messaging: true, mode: lockstep.stateMachine({ faults: 0, faultModel: "crash" }) })(type)
   return type
 }
