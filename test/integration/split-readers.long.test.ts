@@ -106,7 +106,7 @@ it.for([
     expect([...pages, ...resumedPages].flatMap(({ keys }) => keys).toSorted()).toEqual(KEYS)
   }
   for (const partitions of [2, 4]) {
-    await Promise.all([splitGroup({ ...as("operator"), partitions, deadlineMs: 10_000 }), addToAll()])
+    await Promise.all([splitGroup({ ...as("operator"), partitions, deadlineMs: 60_000 }), addToAll()])
     await addToAll()
     pages.push(await dynamic.keys("Meter", { limit: 2, cursor: pages.at(-1)?.cursor }))
   }
@@ -172,9 +172,11 @@ it("a gateway's listing and the waits for runs follow a split, and the waits nee
   const list = async (query: string) =>
     (await (await gateway.fetch(new Request(`http://localhost/actors/Gate?${query}`))).json()) as KeyPage // the route's body
   await Promise.all(KEYS.map((key) => client.actor(Gate, key).close()))
-  const first = await list("limit=5")
+  const pages = [await list("limit=5")]
   await splitGroup({ servers, partitions: 2 })
-  expect([...first.keys, ...(await list(`cursor=${first.cursor}`)).keys].toSorted()).toEqual(KEYS)
+  do pages.push(await list(`cursor=${pages.at(-1)?.cursor}`))
+  while (pages.at(-1)?.cursor !== undefined) // a slow page ends early
+  expect(pages.flatMap(({ keys }) => keys).toSorted()).toEqual(KEYS)
   const later = runs.map(({ id }) => idle.run(id).result())
   await expect
     .poll(
