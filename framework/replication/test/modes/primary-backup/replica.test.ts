@@ -126,11 +126,25 @@ describe("a synchronous primary", () => {
     expect(group.call("add", "a", 1)).toEqual(returned(1))
     group.stop(first)
     group.stop(second)
-    group.advance(1000)
+    group.advance(4000)
     expect(group.call("add", "a", 1).error).toMatchObject({ _tag: "NotEnoughReplicas", tookEffect: "no" })
     group.start(first)
     group.advance(2000)
     expect(group.call("add", "a", 1)).toEqual(returned(2))
+  })
+
+  it("lets a write wait while one backup is down and the other is briefly away", () => {
+    const { group, first, second } = startGroup(synchronous)
+    expect(group.call("add", "a", 1)).toEqual(returned(1))
+    group.stop(first)
+    group.advance(5000)
+    group.stop(second)
+    group.advance(1000)
+    const call = group.call("add", "a", 1)
+    group.advance(500)
+    group.start(second)
+    group.advance(3000)
+    expect(call).toEqual(returned(2))
   })
 
   it("is not replaced by an out-of-sync replica", () => {
@@ -203,7 +217,7 @@ describe("a semi-synchronous primary", () => {
     group.advance(1000)
     expect(group.call("add", "a", 1)).toEqual(returned(1))
     group.stop(second)
-    group.advance(1000)
+    group.advance(4000)
     expect(group.call("add", "a", 1).error).toMatchObject({ _tag: "NotEnoughReplicas" })
   })
 

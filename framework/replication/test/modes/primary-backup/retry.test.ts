@@ -55,7 +55,7 @@ describe("a retried command that a dead primary may have executed", () => {
     group.stop(third)
     group.advance(1000)
     const refused = group.retry(lost)
-    group.advance(500)
+    group.advance(4000)
     expect(refused.error).toMatchObject(UNKNOWN)
     expect(group.call("add", "a", 100).error).toMatchObject({ _tag: "NotEnoughReplicas", tookEffect: "no" })
     const { primary: next } = group
