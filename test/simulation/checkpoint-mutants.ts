@@ -191,7 +191,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: REPLICA,
     find: 'return this.#isIn("Following")\n',
     replace: "return true\n",
-    seed: 291,
+    seed: 452,
     seedsMax: 1500,
   },
   {

@@ -80,7 +80,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     file: LEASE,
     find: "[shown, ...this.#proposals].map(",
     replace: "[this.#proposals.at(-1) ?? shown].map(",
-    seed: 3,
+    seed: 4,
     seedsMax: 300,
     mode: "primary-backup",
   },

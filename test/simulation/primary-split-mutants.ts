@@ -87,7 +87,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "this.#interrupt([...sync, ...async])",
     replace: "for (const each of [sync, async]) each.clear()",
     mode,
-    seed: 276,
+    seed: 288,
     seedsMax: 1000,
   },
   {

@@ -38,7 +38,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "heldFor === group || heldFor === this.#state.address.group",
     replace: "heldFor === group",
     mode: "splits",
-    seed: 5,
+    seed: 10,
     seedsMax: 500,
   },
   {
@@ -48,7 +48,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "number <= lastAttemptOf(this.#state, group) || ",
     replace: "",
     mode: "splits",
-    seed: 19,
+    seed: 28,
     seedsMax: 500,
   },
   {
@@ -159,7 +159,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "{ keepsChildren: true }",
     replace: "{}",
     mode: "splits",
-    seed: 154,
+    seed: 412,
     seedsMax: 500,
   },
   {
@@ -209,7 +209,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "?.set(id, bytes, actor.type)",
     replace: "?.set(id, bytes && isTombstone(bytes) ? undefined : bytes, actor.type)",
     mode: "splits",
-    seed: 80,
+    seed: 110,
     seedsMax: 500,
   },
   {
@@ -239,7 +239,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "child * 2 ** 40",
     replace: "child + 1",
     mode: "splits",
-    seed: 2,
+    seed: 10,
     seedsMax: 500,
   },
   {
@@ -319,7 +319,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: " || ownership.storesForeignActors",
     replace: "",
     mode: "splits",
-    seed: 2,
+    seed: 7,
     seedsMax: 500,
   },
   {
@@ -381,7 +381,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: " || !(partitions > 0 && partitions % partitioning.partitions === 0)",
     replace: "",
     mode: "splits",
-    seed: 7,
+    seed: 31,
     seedsMax: 500,
   },
   {

@@ -97,7 +97,7 @@ export const TRANSACTION_MUTANTS: ReadonlyArray<Mutant> = [
     find: "hasOpenRuns: facts.hasOpenRuns(callee)",
     replace: "hasOpenRuns: false",
     ...IN_WORLDS,
-    seed: 1,
+    seed: 4,
   },
   {
     name: "calls-share-seed",
@@ -144,6 +144,6 @@ export const TRANSACTION_MUTANTS: ReadonlyArray<Mutant> = [
     replace: "tags === true",
     ...IN_WORLDS,
     mode: "splits",
-    seed: 3,
+    seed: 6,
   },
 ]

@@ -29,7 +29,7 @@ export const VALUE_MUTANTS: ReadonlyArray<Mutant> = [
     find: "resident.largeFields = undefined",
     replace: "",
     ...IN_WORLDS,
-    seed: 5,
+    seed: 34,
   },
   {
     name: "memory-pressure-salvages",
@@ -47,7 +47,7 @@ export const VALUE_MUTANTS: ReadonlyArray<Mutant> = [
     find: "property?.writable !== undefined &&",
     replace: "property !== undefined &&",
     ...IN_WORLDS,
-    seed: 2,
+    seed: 7,
   },
   {
     name: "large-field-unchecked",
@@ -65,7 +65,7 @@ export const VALUE_MUTANTS: ReadonlyArray<Mutant> = [
     find: "if (!this.#isCommitted) this.log.save(target, entry)",
     replace: "",
     ...IN_WORLDS,
-    seed: 0,
+    seed: 5,
   },
   {
     name: "digest-of-wire-form",

@@ -156,7 +156,7 @@ interface Flight {
   readonly destination: string
 }
 
-@Replicated({ name: "simulation/Board", version: 1, mode })
+@Replicated({ name: "simulation/Board", version: 1, mode, onError: "keep" })
 class Board {
   departures = 0
   delayed = 0
