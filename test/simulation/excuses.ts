@@ -60,7 +60,9 @@ const BY_MODE: Readonly<Record<string, Ceilings>> = {
     "error: the replica lacks writes that the client has seen": 19,
     "error: no replica is reachable": 10,
     "error: compaction erased the result": 3,
-    "error: the session table is full": 2,
+    // A tenth of the worlds have room for only two sessions.
+    "error: the session table is full": 9,
+    "unchecked: progress, with more clients than sessions": 9,
     "outcome unknown because the replica was retired": 11,
     "wrong clocks": 16,
     "write lost with the only replica that stored it": 9,
