@@ -37,7 +37,10 @@ function mistakeOf(run: Run): RuleFailure | undefined {
     }
   const unlinked = stepsOf(run).find((step) => step.error === "Unlinked")
   // A class may throw that code too, but not with the engine's explanation.
-  if (unlinked !== undefined && run.history.includes("is neither in this group nor in a linked one"))
+  if (
+    unlinked !== undefined &&
+    (run.history + run.pending).includes("is neither in this group nor in a linked one")
+  )
     return {
       rule: "every step can be sent",
       detail: `${nameOf(run)} calls ${unlinked.target}. List that class in the option \`classes\``,
