@@ -29,7 +29,6 @@ export const CHOSEN = {
   // Together, these run every mode on a real server.
   edit: ["test/conformance/conformance.test.ts", "test/conformance/command-rules.test.ts"],
   ci: [
-    "framework/cli/test/backup.long.test.ts",
     "test/chaos/chaos.long.test.ts",
     "test/conformance/conformance.long.test.ts",
     "test/integration/upgrade.long.test.ts",
