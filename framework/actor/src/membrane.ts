@@ -66,7 +66,7 @@ export class Membrane implements ProxyHandler<object> {
   /** Runs code that uses the views. It wraps `structuredClone` and V8's serializer meanwhile, which reject proxies. */
   run<Result>(code: () => Result): Result {
     const [{ structuredClone }, serializer] = [globalThis, v8.Serializer.prototype]
-    const { writeValue } = serializer
+    const writeValue = Reflect.get(serializer, "writeValue")
     const unwrap = (value: unknown): unknown => this.unwrap(value)
     globalThis.structuredClone = (value, options) => structuredClone(this.unwrap(value), options)
     serializer.writeValue = function (value) {
