@@ -16,12 +16,12 @@ it("lockstep upgrade names the methods whose defaults change, and its gate shows
   const replicas = previous.startReplicas(
     ["shop", "bank"]
       .flatMap((group) => hostingsOf("signed", group))
-      .map((hosting) => ({ ...hosting, keyFile: today.path(hosting.keyFile ?? "") })),
+      .map((hosting) => Object.assign(hosting, { keyFile: today.path(hosting.keyFile ?? "") })),
   )
   await vi.waitFor(() => today.run("apply"), { timeout: 120_000 })
   await replicas.ready()
   const client = await connectTo(today, "signed", "shop")
-  const shop = client.actor(classesOf(today).signed["shop"][0], "ada")
+  const shop = client.actor((classesOf(today).signed["shop"] ?? []).at(0)!, "ada")
   await settle(client, shop.add(1, "note"))
   await expect(settle(client, shop.attempt("refuse"))).rejects.toMatchObject({ tookEffect: "yes" })
 
