@@ -54,6 +54,8 @@ type Kind = keyof typeof TABLE
 
 const ALL_MISTAKES = Object.keys(TABLE.command) as Array<Mistake> // its own keys
 const KINDS = Object.keys(TABLE) as Array<Kind> // likewise
+/** The code that runs as part of a method. A state machine refuses a promise there. */
+const IN_METHOD: ReadonlySet<Kind> = new Set(["command", "query", "result", "error", "handler", "timer"])
 const SOON = { timeout: 60_000, interval: 25 }
 
 /** The cause that the watchdog reports before it ends the process. */
@@ -178,7 +180,8 @@ class Rig {
   /** Provokes a mistake, and checks its cost against the table. */
   async provoke(expect: ExpectStatic, kind: Kind, mistake: Mistake): Promise<void> {
     const actor = this.actor(mistake, kind)
-    const cost = TABLE[kind][mistake]
+    const isRefused = mistake === "rejects" && this.mode.traits.executes === "all" && IN_METHOD.has(kind)
+    const cost = isRefused ? { code: "AsyncCommand" } : TABLE[kind][mistake]
     if (isMessage(kind)) {
       await actor.send(kind)
       if (cost === undefined) return expect.poll(() => actor.read(), SOON).toBe(2)
