@@ -27,6 +27,8 @@ export class AppendPacer {
   readonly #sent = new FifoMap<{ readonly firstMs: number; lastMs: number }>()
   #delayMs = 0
   #ackedMs = Number.NEGATIVE_INFINITY
+  /** When the entry that `#delayMs` measures was first sent. */
+  #measuredMs = Number.NEGATIVE_INFINITY
   #heardMs = Number.NEGATIVE_INFINITY
   #busyMs = Number.NEGATIVE_INFINITY
   #pauseMs = 0
@@ -108,6 +110,9 @@ export class AppendPacer {
     const sent = this.#sent.get(token)
     if (sent === undefined) return
     this.#sent.delete(token)
+    // The log's queue keeps its order, so an acknowledgement that a later entry's has overtaken was delayed elsewhere.
+    if (sent.lastMs < this.#measuredMs) return
+    this.#measuredMs = sent.firstMs
     this.#ackedMs = this.#heardMs = nowMs
     this.#delayMs = nowMs - (nowMs - sent.lastMs < PROMPT_ACK_MS ? sent.lastMs : sent.firstMs)
     // The client's interval grows or shrinks with the ratio of the delay to its target.
