@@ -56,7 +56,7 @@ export const EARLIER_CODE_PART = "earlier code"
  * Whether `next` has the same classes as `before`, and a later version of Lockstep. Its replicas then repeat the
  * results of `before`, because they execute each entry under the rules that the log names.
  */
-export function repeatsBuild(next: Build, before: Build): boolean {
+export function repeatsBuild(next: Build, before: Pick<Build, "code">): boolean {
   return next.parts.get(EARLIER_CODE_PART)?.split(" ").includes(before.code) === true
 }
 

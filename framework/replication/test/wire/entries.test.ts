@@ -31,6 +31,7 @@ describe("the kinds of log entries", () => {
       "20 ErasuresSaved",
       "21 QuarantineRequest",
       "22 Secret",
+      "23 CodeAnnouncement",
     ])
   })
 

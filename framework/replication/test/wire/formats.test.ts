@@ -108,6 +108,10 @@ describe("state machine", () => {
       `43ac02${CHAINS}0000000000000001020102723001027231030101410405${ROOT}`,
     ],
     [
+      { ...header, builds: undefined, code: root },
+      `43ac02${CHAINS}0000000000000001020102723001027231030247${Buffer.from(`(code) ${root}`).toString("hex")}0101410405${ROOT}`,
+    ],
+    [
       { ...header, builds: data },
       `44ac02${CHAINS}000000000000000102010272300102723103010141040502da7a${ROOT}`,
     ],

@@ -1,6 +1,7 @@
+import { rmSync } from "node:fs"
 import { Command, erasureCoded, Replicated, stateMachine } from "lockstep"
 import { upgradeSchema } from "lockstep/admin"
-import { expect, it } from "vitest"
+import { expect, it, vi } from "vitest"
 import { caughtUp, HostGroup } from "../../../../test/groups/hosts.ts"
 
 const checkpoints = erasureCoded({ data: 2, parity: 1 })
@@ -19,6 +20,13 @@ function accountWith(fee: number, version = 1) {
   return { actors: [Account], build: `fee ${fee}`, Account }
 }
 
+async function expectToWait(group: HostGroup, replica: string, code: ReturnType<typeof accountWith>) {
+  const host = await group.start(replica, code)
+  const reason = /erasure-coded checkpoints.*upgradeSchema\(\)/
+  await vi.waitFor(() => expect(host.status[0]?.waits).toMatch(reason), { timeout: 60_000 })
+  expect(host.caughtUp).toBe(false)
+}
+
 it("an erasure-coded group in production takes other code only at a cutover", async () => {
   const [old, changed, next] = [accountWith(1), accountWith(5), accountWith(5, 2)]
   const hosting = { environment: "production", accept: ["single-copy-log"], build: old.build } as const
@@ -27,7 +35,13 @@ it("an erasure-coded group in production takes other code only at a cutover", as
   expect(await client.actor(old.Account, "ada").pay()).toBe(89)
 
   await group.stopAll()
-  await expect(group.start("r0", changed)).rejects.toThrow(/erasure-coded checkpoints.*upgradeSchema\(\)/)
+  await expectToWait(group, "r0", changed)
+  await group.stopAll()
+  for (const replica of group.names) {
+    rmSync(group.dataDir(replica), { recursive: true })
+    await expectToWait(group, replica, changed)
+  }
+  await group.stopAll()
   await group.startAll()
   expect(await client.actor(old.Account, "ada").pay()).toBe(78)
 
@@ -39,5 +53,5 @@ it("an erasure-coded group in production takes other code only at a cutover", as
   expect(await later.actor(next.Account, "ada").pay()).toBe(63)
 
   await group.stop("r0")
-  await expect(group.start("r0", accountWith(9, 2))).rejects.toThrow("erasure-coded checkpoints")
+  await expectToWait(group, "r0", accountWith(9, 2))
 }, 180_000)

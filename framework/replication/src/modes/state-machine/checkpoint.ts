@@ -75,6 +75,8 @@ export interface CheckpointHeader {
   readonly builds?: Uint8Array | undefined
   /** The execution rules that a log without builds has adopted. */
   readonly semantics?: number | undefined
+  /** The code on which the voters of an erasure-coded group have agreed, under this schema. */
+  readonly code?: Digest | undefined
   /** The callers' rate limits and what remains of them. Undefined if no caller is limited. */
   readonly rateLimits?: RateLimiterSnapshot | undefined
   /** The verdicts on stuck calls, and their consequences. Undefined until the log has an entry about one. */
@@ -238,7 +240,7 @@ const commonFields = {
   roster: rosterWithoutPreviousCodec,
   schema: {
     write: writeSchema,
-    read: (reader: ByteReader) => readSchema(reader, SCHEMA_ACTOR_TYPES_MAX + 1),
+    read: (reader: ByteReader) => readSchema(reader, SCHEMA_ACTOR_TYPES_MAX + 2),
   },
   since: varint,
 }
@@ -274,15 +276,25 @@ const withVerdicts = versionedStruct(WireFormatByte.StateMachineCheckpointWithVe
  * would take a new format for damage, and discard its shards.
  */
 const RULES_CLASS = "(execution rules)"
+/** Followed by a header's `code`, the name of a pseudo-class that exists for the same reason. */
+const CODE_CLASS_PREFIX = "(code) "
 
 /** Decodes a checkpoint header. Throws Malformed. */
 export function decodeCheckpointHeader(bytes: Uint8Array): CheckpointHeader {
   const header = decodeFields(bytes)
   const versions = new Map(header.schema.versions)
-  const semantics = versions.get(RULES_CLASS)
-  if (semantics === undefined || semantics > SEMANTICS_VERSION) return header
-  versions.delete(RULES_CLASS)
-  return { ...header, schema: { ...header.schema, versions }, semantics }
+  const named = versions.get(RULES_CLASS)
+  const semantics = named !== undefined && named <= SEMANTICS_VERSION ? named : undefined
+  if (semantics !== undefined) versions.delete(RULES_CLASS)
+  const codeClass = versions.keys().find((type) => type.startsWith(CODE_CLASS_PREFIX))
+  if (codeClass !== undefined) versions.delete(codeClass)
+  const code = codeClass?.slice(CODE_CLASS_PREFIX.length) as Digest | undefined // a wrong value differs from every build
+  return {
+    ...header,
+    schema: { ...header.schema, versions },
+    ...(semantics && { semantics }),
+    ...(code && { code }),
+  }
 }
 
 function decodeFields(bytes: Uint8Array): CheckpointHeader {
@@ -298,13 +310,13 @@ export function encodeCheckpointHeader({
   rateLimits,
   stuck,
   semantics,
+  code,
   ...header
 }: CheckpointHeader): Buffer {
-  if (semantics !== undefined)
-    header.schema = {
-      ...header.schema,
-      versions: new Map(header.schema.versions).set(RULES_CLASS, semantics),
-    }
+  const versions = new Map(header.schema.versions)
+  if (semantics !== undefined) versions.set(RULES_CLASS, semantics)
+  if (code !== undefined) versions.set(`${CODE_CLASS_PREFIX}${code}`, 1)
+  header.schema = { ...header.schema, versions }
   if (stuck !== undefined) return encode(withVerdicts, { ...header, builds, rateLimits, stuck })
   if (rateLimits !== undefined) return encode(withRateLimits, { ...header, builds, rateLimits })
   // Lockstep 0.0.1 reads only `withoutBuilds`, and its replicas may be present until a build is active.

@@ -65,6 +65,13 @@ export const STATE_MACHINE_ENTRIES = defineEntries({
 
   /** A voter proposes the partition's secret, which keys its random numbers. The first counts, from version 6 of the rules. */
   Secret: entryKind({ kind: 22, writer: replicaSource, body: struct({ replica, secret: hexDigest }) }),
+
+  /** A voter of an erasure-coded group runs this code under the schema with this number. `CodeAgreement` counts these. */
+  CodeAnnouncement: entryKind({
+    kind: 23,
+    writer: replicaSource,
+    body: struct({ replica, schema: varint, code: hexDigest }),
+  }),
 })
 
 export type StateMachineEnvelope = EnvelopeOf<typeof STATE_MACHINE_ENTRIES.kinds>

@@ -23,7 +23,7 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
   /**
    * If true, a new build takes over automatically once no replica runs the active build. The takeover happens
    * even if callers have received results that no checkpoint includes. Intended for development; in
-   * production an operator makes this decision.
+   * production an operator makes this decision. With erasure coding, any code executes the log.
    */
   readonly mayWaive?: boolean
   /**

@@ -22,6 +22,7 @@ import type { BuildActivation } from "./active-build-tracker.ts"
 import { BatchExecutor } from "./batch-executor.ts"
 import { BuildCutover } from "./build-cutover.ts"
 import type { Checkpointer, CheckpointHeader } from "./checkpoint.ts"
+import { CodeAgreement } from "./code-agreement.ts"
 import { votesOnStuckCalls } from "./earlier/rules.ts"
 import { STATE_MACHINE_ENTRIES, type StateMachineEnvelope } from "./entries.ts"
 import { StateMachineMessaging } from "./messaging.ts"
@@ -47,6 +48,7 @@ export type EntryResult =
   | { readonly _tag: "Answered"; readonly client: ClientId; readonly answer: StoredBatchResult }
   | { readonly _tag: "Attested"; readonly attestation: Attestation }
   | { readonly _tag: "Reconfigured"; readonly roster: Roster }
+  /** The entry declares class versions, or completes the agreement on their code. */
   | { readonly _tag: "Upgraded"; readonly build: Exclude<SchemaEntryResult, "ignored"> }
   | { readonly _tag: "RateLimitsSet" }
   | { readonly _tag: "CheckpointRequested" }
@@ -92,6 +94,7 @@ export class PartitionState {
   readonly schema: SchemaTracker
   readonly cutover: BuildCutover
   readonly secret: PartitionSecret
+  readonly code: CodeAgreement
   readonly execution: BatchExecutor
   readonly gate = new ExecutionGate()
   readonly split: SplitTracker
@@ -118,9 +121,10 @@ export class PartitionState {
     this.actors = actors
     this.sessions = sessions
     this.voter = voter
-    this.schema = new SchemaTracker(definitions)
+    this.schema = new SchemaTracker(definitions, options)
     const secret = (this.secret = new PartitionSecret(options, () => this.cutover.semantics))
-    this.cutover = new BuildCutover(options, { votes, roster, keepsCopies, secret })
+    this.code = new CodeAgreement(options, { votes, keepsCopies }, this)
+    this.cutover = new BuildCutover(options, { votes, roster, keepsCopies, awaited: [secret, this.code] })
     const { gate } = this
     const facts: PartitionFacts = {
       partitioning: () => this.split.partitioning,
@@ -171,6 +175,7 @@ export class PartitionState {
       roster: this.voter.roster,
       builds: this.cutover.encoded,
       semantics: this.cutover.isStated ? undefined : this.cutover.rules.adopted,
+      code: this.code.agreed,
       rateLimits: this.execution.limiter.snapshot,
       stuck: this.#stuck,
     }
@@ -217,6 +222,7 @@ export class PartitionState {
     )
     for (const [type, count] of checkpoint.index?.actorCounts ?? []) this.actors.restoreStored(type, count)
     this.cutover.rules.adopted = header.semantics
+    this.code.agreed = header.code
     this.sessions.restore(sessions)
     this.split.load(split)
     this.secret.restore(secret)
@@ -312,6 +318,9 @@ export class PartitionState {
       case "RulesAnnouncement":
         if (this.cutover.isStated || !this.cutover.rules.read(envelope, this.voter.roster)) return DONE
         return this.#takesRequests ? { _tag: "CheckpointRequested" } : DONE
+      case "CodeAnnouncement":
+        if (!this.executes || !this.code.read(envelope)) return DONE
+        return { _tag: "Upgraded", build: this.schema.followCode(envelope.code) }
       case "CheckpointRequest":
         return this.#takesRequests ? { _tag: "CheckpointRequested" } : DONE
       case "EarlyCheckpoint":
@@ -397,6 +406,7 @@ export class PartitionState {
     this.cutover.upgraded(schema)
     if (this.cutover.isFollowing || this.#shadow !== undefined) return DONE
     if (build === "stops") this.stoppedAt = { seq, chain }
+    if (build === "stops") this.code.agreed = undefined // the next class versions bring their own code
     return { _tag: "Upgraded", build }
   }
 

@@ -319,6 +319,9 @@ export class StateMachineReplica implements ReplicaProtocol {
     const proposal =
       this.#state.executes && this.#voter.mayVote ? this.#state.secret.takeProposal() : undefined
     if (proposal !== undefined) outputs.push({ _tag: "Append", bytes: proposal })
+    const code =
+      this.#isIn("Following") && this.#state.executes ? this.#state.code.takeAnnouncement() : undefined
+    if (code !== undefined) outputs.push({ _tag: "Append", bytes: code })
     const announcement = this.#mayAppend
       ? (this.#cutover.announcement(this.#cursor.seq) ?? this.#cutover.rulesAnnouncement(this.#voter.roster))
       : undefined
@@ -381,6 +384,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       case "Tick": {
         this.#reads.tick()
         this.#state.secret.tick()
+        this.#state.code.tick()
         this.#cutover.tick(this.#hasReadAll ? this.#cursor.timeNs : undefined)
         const standing = this.#cursor.tick(this.#nowMs)
         if (standing !== "wait") this.#handleDiscontinuity(standing, outputs)
@@ -439,7 +443,7 @@ export class StateMachineReplica implements ReplicaProtocol {
 
   #reportWaitReason(outputs: Array<ReplicaOutput>): void {
     // The active build in the restored checkpoint may be long outdated.
-    const turn = this.#hasReadAll ? this.#cutover.waitReason : undefined
+    const turn = this.#hasReadAll ? (this.#cutover.waitReason ?? this.#state.code.waitReason) : undefined
     const fetching = this.#phase._tag === "Transferring" ? this.#phase.transfer.waitReason : undefined
     const record = this.#phase._tag === "ReadingAhead" ? this.#phase.record : undefined
     const waits =
@@ -636,7 +640,9 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (this.#cutover.isMarked(seq)) this.#persist(this.#checkpoints.takeAtMark(isReplaying), outputs)
     else if (!this.#cutover.takesOver)
       this.#persist(this.#checkpoints.read(entry, applied, isReplaying), outputs)
-    if (this.#checkpoints.markedAt === seq) this.#cutover.checkpointed()
+    if (this.#checkpoints.markedAt !== seq) return
+    this.#cutover.checkpointed()
+    this.#state.code.checkpointed()
   }
 
   #handleResult(result: EntryResult, outputs: Array<ReplicaOutput>): void {
@@ -697,6 +703,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   get #isBuildConfirmed(): boolean {
     if (this.#cutover.isStated) return this.#hasReadAll && !this.#cutover.isFollowing
     if (this.#cutover.awaitsFirstBuild) return false
+    const { code, executes } = this.#state
+    // A replica that has stopped at an upgrade has executed every entry under the agreement before it.
+    if (code.isBinding && executes) return this.#hasReadAll && !code.isAwaited
     return this.#state.schema.schema.number > 0 || this.#cursor.seq >= (this.#replayUntil ?? 0)
   }
 

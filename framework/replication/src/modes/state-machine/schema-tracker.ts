@@ -1,5 +1,6 @@
 import { type ActorDefinition, classVersionsOf, WrongBuild } from "@lockstep/actor"
 import {
+  type Digest,
   invariant,
   areClassVersionsEqual,
   schemaRejectionReason,
@@ -8,6 +9,7 @@ import {
 } from "@lockstep/core"
 import type { CheckpointHeader } from "./checkpoint.ts"
 import type { BuildActivation } from "./active-build-tracker.ts"
+import { type BuildOptions, mayExecuteUnder } from "./code-agreement.ts"
 
 /** How a schema entry in the log affects this replica. */
 export type SchemaEntryResult =
@@ -48,16 +50,18 @@ type CheckpointStartupAction =
  */
 export class SchemaTracker {
   readonly #versions: Schema["versions"]
+  readonly #own: BuildOptions
   #schema: Schema
   #since = 0
   /** A message that tells operators why this build cannot execute the log. Undefined if it can. */
   waitReason: string | undefined
 
-  constructor(definitions: ReadonlyMap<string, ActorDefinition>) {
+  constructor(definitions: ReadonlyMap<string, ActorDefinition>, own: BuildOptions = {}) {
     invariant(
       definitions.size <= SCHEMA_ACTOR_TYPES_MAX,
       "the number of actor classes in a group must not exceed SCHEMA_ACTOR_TYPES_MAX",
     )
+    this.#own = own
     this.#versions = classVersionsOf(definitions)
     this.#schema = { number: 0, versions: this.#versions }
   }
@@ -88,8 +92,9 @@ export class SchemaTracker {
       this.adopt(header)
       return "goes-on"
     }
-    // A checkpoint at position 0 may come from a later build started here by mistake: ask the peers.
-    if (!this.#isOlderThan(schema) || header.seq === 0) return this.#fetch(header)
+    // A checkpoint at position 0 may come from a later build started here by mistake: ask the peers. So does a replica
+    // that differs only in its code.
+    if (!this.#isOlderThan(schema) || header.seq === 0 || this.fits({ schema })) return this.#fetch(header)
     const later = this.#findMismatch(schema)
     if (later !== undefined && !this.endsWith(header)) {
       // The group may have removed the class while this replica was down.
@@ -102,9 +107,9 @@ export class SchemaTracker {
     return "stops"
   }
 
-  /** Whether a checkpoint's schema matches `versions` (default: this build's). */
-  fits({ schema }: Pick<CheckpointHeader, "schema">, versions = this.#versions): boolean {
-    return areClassVersionsEqual(schema.versions, versions)
+  /** Whether a checkpoint's schema matches `versions` (default: this build's), and its code this build's. */
+  fits({ schema, code }: Pick<CheckpointHeader, "schema" | "code">, versions = this.#versions): boolean {
+    return areClassVersionsEqual(schema.versions, versions) && mayExecuteUnder(code, this.#own)
   }
 
   /** Whether this build has every class of a checkpoint in the same version. It may have further ones. */
@@ -130,6 +135,13 @@ export class SchemaTracker {
     if (this.fits({ schema: next })) return "goes-on"
     this.waitReason = this.#describeMismatch({ schema: next, since: seq })
     return current.number === 0 ? "wrong-past" : "stops"
+  }
+
+  /** Handles the voters' agreement on the code of this schema, which also applies to its earlier entries. */
+  followCode(code: Digest): "goes-on" | "wrong-past" {
+    if (mayExecuteUnder(code, this.#own)) return "goes-on"
+    this.waitReason = OTHER_CODE_REASON
+    return "wrong-past"
   }
 
   /** Handles a change of the active build, which may bring new class versions. */
@@ -161,8 +173,9 @@ export class SchemaTracker {
     return [...this.#versions].every(([type, version]) => version <= (versions.get(type) ?? 0))
   }
 
-  #describeMismatch({ schema, since }: Pick<CheckpointHeader, "schema" | "since">): string {
+  #describeMismatch({ schema, since, code }: Pick<CheckpointHeader, "schema" | "since" | "code">): string {
     const found = this.#findMismatch(schema)
+    if (found === undefined && !mayExecuteUnder(code, this.#own)) return OTHER_CODE_REASON
     if (found === undefined) return "this replica is waiting for a checkpoint from its peers"
     const { type, theirs, own } = found
     const what =
@@ -194,6 +207,9 @@ export class SchemaTracker {
     return differences.find(({ theirs = 0, own = 0 }) => theirs > own) ?? differences[0]
   }
 }
+
+const OTHER_CODE_REASON =
+  "this group has erasure-coded checkpoints, and has run other code, packages or variables than this replica. This replica executes nothing, because it could change the results of old log entries. Start the previous build. To deploy this one, raise the version of a class, and call upgradeSchema() while a quorum still runs the previous build (docs/reference/rules/builds.md#choosing-the-cutover-yourself)"
 
 interface VersionMismatch {
   readonly type: string

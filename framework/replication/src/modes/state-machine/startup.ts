@@ -73,7 +73,7 @@ export function restoreReplica(
 
 /** Whether this build could start from a peer's checkpoint, if only to wait for its turn. Throws Malformed. */
 export function mayStartFrom(options: StateMachineReplicaOptions, header: CheckpointHeader): boolean {
-  if (header.builds === undefined) return new SchemaTracker(options.definitions).fits(header)
+  if (header.builds === undefined) return new SchemaTracker(options.definitions, options).fits(header)
   try {
     new BuildCutover(options, { votes: 1, roster: header.roster, keepsCopies: true }).restore(header)
     return true

@@ -122,8 +122,8 @@ export class StateMachineRun implements ModeSpecificRunHooks {
       onStart: () => ({
         ...this.#stuck?.optionsOf(index, rollout?.buildOf(index) ?? 0),
         definitions: definitions(),
-        ...(rollout && {
-          build: createFakeBuildDescriptor(definitions(), rollout.buildOf(index)),
+        ...((rollout !== undefined || world.scenario.dataShards > 0) && {
+          build: createFakeBuildDescriptor(definitions(), this.#buildNumberOf(index)),
         }),
       }),
       step: (protocol, input, now) => {
@@ -154,6 +154,10 @@ export class StateMachineRun implements ModeSpecificRunHooks {
         return liar?.distortAnswers(answers) ?? answers
       },
     }
+  }
+
+  #buildNumberOf(index: number): number {
+    return this.rollout?.buildOf(index) ?? (this.#upgrade?.isUpgraded(index) === true ? 1 : 0)
   }
 
   classCopyOf(client: string): ClientModeOverride | undefined {

@@ -48,3 +48,8 @@ export function isOutdatedBuild(build: Build): boolean {
 export function takesSecret(semantics: number): boolean {
   return semantics >= 6
 }
+
+/** Whether the voters of an erasure-coded group agree on their code. Earlier rules would attest a header without it. */
+export function agreesOnCode(semantics: number): boolean {
+  return semantics >= 6
+}
