@@ -28,10 +28,11 @@ describe.each(FOUR_MODES)("a changed class under %s", (name, mode) => {
     const ada = client.actor(Old, "ada")
     await ada.add("cents", 100)
     await group.stop("r0")
-    // A state machine replica with a new disk only learns the fields from the log, after it has started.
-    const disks = name === "stateMachine" ? ["r0"] : ["r0", "new-disk"]
-    for (const disk of disks)
-      for (const [field, fields] of changes)
+    // A state machine replica with a new disk learns the fields' names from the log, after it has started.
+    const retyped = changes.filter(([, fields]) => Object.keys(fields()).join() === "cents,limits")
+    const disks = { r0: changes, "new-disk": name === "stateMachine" ? retyped : changes }
+    for (const [disk, refused] of Object.entries(disks))
+      for (const [field, fields] of refused)
         await expect(
           group.start("r0", { actors: [accountIn(mode, fields)], dataDir: group.dataDir(disk) }),
         ).rejects.toThrow(refusal(field))

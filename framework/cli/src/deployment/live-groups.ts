@@ -9,7 +9,7 @@ import {
 } from "@lockstep/nats"
 import { requestReplicaReports } from "@lockstep/operator/readers"
 import { modeFromRules, type ReplicationMode } from "@lockstep/replication"
-import { connectDynamic, isFoundByName } from "@lockstep/runtime/dynamic"
+import { connectDynamic, isFoundByName, isNamedByProject } from "@lockstep/runtime/dynamic"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { groupNamesOf, type Manifest } from "../manifest/manifest.ts"
 import { printStderr } from "../subcommand.ts"
@@ -60,17 +60,13 @@ export function warnOfForgottenGroups(manifest: Manifest, existing: ReadonlyArra
       )
 }
 
-/** Another project may share the account, but not the authority. */
 async function belongsToProject(connection: Connection, manifest: Manifest, group: string): Promise<boolean> {
   const defaultGroup = manifest.defaultGroup ?? manifest.group
   if (groupNamesOf(manifest).includes(group) || isFoundByName(group, defaultGroup)) return true
   const info = await readStreamInfo(connection, streamName(GroupName(group), Partition(0)))
   const { authority } = parseLogIdentity(info?.config.metadata)
-  const namedUnder = purposeFromMetadata(info?.config.metadata)?.namedUnder
-  return (
-    [defaultGroup, "*"].includes(namedUnder ?? "") &&
-    (authority === undefined || authority === connection.key?.issued?.authority)
-  )
+  const createdFor = purposeFromMetadata(info?.config.metadata)
+  return isNamedByProject({ createdFor, authority }, defaultGroup, connection)
 }
 
 /** Returns the mode that needs the largest quorum in each group, as far as enough replicas describe their classes. */

@@ -8,7 +8,7 @@ import {
   listGroups,
   UnknownGroup,
 } from "@lockstep/nats"
-import { derivedKindOf } from "../group/group-names.ts"
+import { isFoundByName, isNamedByProject } from "../group/group-names.ts"
 import { votersOf } from "./agreement.ts"
 import type { Api, ApiClass, ApiGroup } from "../description/api.ts"
 import { apiClassOf } from "../description/declaration.ts"
@@ -161,10 +161,7 @@ export class ProjectWatch {
     if (isFoundByName(name, defaultGroup)) return describeGroup(this.#connection, name)
     // A damaged group of another project must not affect this one.
     const group = await describeGroup(this.#connection, name).catch(() => this.descriptorOf(name))
-    const isNamed = [defaultGroup, "*"].includes(group?.createdFor?.namedUnder ?? "")
-    const isOurs =
-      group?.authority === undefined || group.authority === this.#connection.key?.issued?.authority
-    if (isNamed && isOurs) return group
+    if (group !== undefined && isNamedByProject(group, defaultGroup, this.#connection)) return group
     if (group !== undefined) this.#foreign.add(name)
     return undefined
   }
@@ -189,11 +186,6 @@ export class ProjectWatch {
     this.api = { groups, classes }
     this.#onChange()
   }
-}
-
-/** Whether a client finds the group by the name of the default group alone. */
-export function isFoundByName(group: string, defaultGroup: string): boolean {
-  return group === defaultGroup || derivedKindOf(group, defaultGroup, []) !== undefined
 }
 
 /** Whether two descriptors differ at most by splits, which only add logs. */

@@ -1,4 +1,5 @@
 import { digest, GroupName, ReplicaId } from "@lockstep/core"
+import type { Connection, GroupPurpose } from "@lockstep/nats"
 import { BUILT_IN_MODE_KINDS } from "@lockstep/replication"
 
 /**
@@ -24,6 +25,24 @@ export function derivedKindOf(
     const first = derivedGroupName(defaultGroup, kind)
     return name.startsWith(first) && /^(-([2-9]|[1-9]\d))?$/.test(name.slice(first.length))
   })
+}
+
+/** Whether a client finds the group by the name of the default group alone. */
+export function isFoundByName(group: string, defaultGroup: string): boolean {
+  return group === defaultGroup || derivedKindOf(group, defaultGroup, []) !== undefined
+}
+
+/** Whether a class of this project has named the group. Another project may share the account, but not the authority. */
+export function isNamedByProject(
+  {
+    createdFor,
+    authority,
+  }: { readonly createdFor?: GroupPurpose | undefined; readonly authority?: string | undefined },
+  defaultGroup: string,
+  { key }: Pick<Connection, "key">,
+): boolean {
+  const isNamed = [defaultGroup, "*"].includes(createdFor?.namedUnder ?? "")
+  return isNamed && (authority === undefined || authority === key?.issued?.authority)
 }
 
 // 40 + 1 + 20 + 3 characters for the ordinal make 64, the limit of a group's name.

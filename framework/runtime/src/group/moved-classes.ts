@@ -1,19 +1,32 @@
 import { readdirSync, statSync } from "node:fs"
 import { basename, join } from "node:path"
 import { type ActorClass, defineActor, WrongBuild } from "@lockstep/actor"
-import type { AcceptedRisk } from "@lockstep/nats"
+import { GroupName, ReplicaId } from "@lockstep/core"
+import { type AcceptedRisk, type Connection, describeGroup, LogUnavailable } from "@lockstep/nats"
 import { moveRefusalOf } from "../classes/class-data.ts"
 import { isClassShapeArray } from "../classes/class-shape.ts"
+import { agreeOnItems } from "../control/agree.ts"
 import { replaceFileAtomically } from "../storage/synced.ts"
 import { GROUPS_FOLDER } from "./assignment.ts"
 import { readJson } from "./group-facts.ts"
-import { namesIn } from "./shape-history.ts"
+import { isFoundByName, isNamedByProject } from "./group-names.ts"
+import { askForHistories, namesIn } from "./history-exchange.ts"
 
 /** The options of `host()` that the check reads. */
 interface OwnFiles {
   readonly replica: string
+  readonly group?: string
   readonly dataDir?: string
   readonly accept?: ReadonlyArray<AcceptedRisk>
+}
+
+/** The groups that a replica is about to host. */
+type PlannedGroups = ReadonlyArray<{ readonly group: string; readonly actors: ReadonlyArray<ActorClass> }>
+
+/** A class, and the group that a build gives it. */
+interface Arrival {
+  readonly type: string
+  readonly to: string
 }
 
 /** A replica's history of one group. */
@@ -21,6 +34,8 @@ interface HistoryFile {
   readonly group: string
   readonly file: string
   readonly contents: Readonly<Record<string, unknown>>
+  /** The classes that the replica has ever hosted in the group. */
+  readonly known: ReadonlyArray<string>
   /** The classes whose current data is in the group. */
   readonly residents: ReadonlyArray<string>
 }
@@ -30,30 +45,93 @@ interface HistoryFile {
  * It runs before any group starts, and counts nothing: the old group may lack a class that could read its files, and a
  * state machine's newest actors are only in the log. If the replica accepts the move, this records it instead.
  */
-export function checkMovedClasses(
-  own: OwnFiles,
-  groups: ReadonlyArray<{ readonly group: string; readonly actors: ReadonlyArray<ActorClass> }>,
-): void {
+export function checkMovedClasses(own: OwnFiles, groups: PlannedGroups): void {
   const histories = readHistories(own)
-  const arriving = groups.flatMap(({ group, actors }) => {
-    const { residents = [] } = histories.find((one) => one.group === group) ?? {}
-    return actors
-      .map(defineActor)
-      .flatMap(({ type }) => (residents.includes(type) ? [] : { type, to: group }))
-  })
+  const arriving = arrivalsOf(groups).filter(
+    ({ type, to }) => !histories.find(({ group }) => group === to)?.residents.includes(type),
+  )
   for (const { group: from, file, contents, residents } of histories) {
     const moves = arriving.filter(({ type }) => residents.includes(type))
     const [move] = moves
     if (move === undefined) continue
-    if (own.accept?.includes("removed-class-data") !== true) {
-      const { sentence, remedy } = moveRefusalOf({ ...move, from })
-      throw new WrongBuild(move.type, { sentence }, `${remedy} (LOCKSTEP_ACCEPT)`)
-    }
+    if (!acceptsMoves(own)) throw moveErrorOf(move, from)
     // A group that keeps another class rewrites its history when it starts.
     if (groups.some(({ group }) => group === from)) continue
     const moved = [...namesIn(contents["moved"]), ...moves.map(({ type }) => type)]
     replaceFileAtomically(file, `${JSON.stringify({ ...contents, moved })}\n`)
   }
+}
+
+/** Returns the classes that the replica's files have never heard of, and whose past only others can know. */
+export function unknownClassesOf(own: OwnFiles, groups: PlannedGroups): ReadonlyArray<Arrival> {
+  if (acceptsMoves(own)) return []
+  const known = new Set(readHistories(own).flatMap((history) => history.known))
+  return arrivalsOf(groups).filter(({ type }) => !known.has(type))
+}
+
+/**
+ * Rejects with WrongBuild if a class that the replica has never hosted lives in another group of its project. It covers
+ * a replica with a new disk, and one that hosts only some groups. `existing` names the groups on the servers. Rejects
+ * with LogUnavailable.
+ */
+export async function checkUnknownClasses(
+  connection: Connection,
+  {
+    own,
+    groups,
+    existing,
+  }: { readonly own: OwnFiles; readonly groups: PlannedGroups; readonly existing: ReadonlyArray<string> },
+): Promise<void> {
+  const unknown = unknownClassesOf(own, groups)
+  if (unknown.every(({ to }) => existing.every((name) => name === to))) return
+  const found = await Promise.all(existing.map((name) => readResidents(connection, own, name)))
+  const project = found.filter((one) => one !== undefined)
+  for (const { type, to } of unknown) {
+    const homes = project.filter(({ classes }) => classes.includes(type))
+    const here = homes.find(({ group }) => group === to)
+    // Running replicas outweigh a record, which anyone can create before the deployment.
+    const source = homes.find(({ isRunning }) => here === undefined || (isRunning && !here.isRunning))
+    if (source !== undefined) throw moveErrorOf({ type, to }, source.group)
+  }
+}
+
+/**
+ * Returns the classes that most of a group's running replicas host, or else those for which it was created. Returns
+ * undefined for a group of another project.
+ */
+async function readResidents(
+  connection: Connection,
+  { replica, group: defaultGroup = "main" }: OwnFiles,
+  name: string,
+): Promise<
+  { readonly group: string; readonly classes: ReadonlyArray<string>; readonly isRunning: boolean } | undefined
+> {
+  const isOwn = isFoundByName(name, defaultGroup)
+  const group = await describeGroup(connection, GroupName(name)).catch((cause: unknown) => {
+    if (isOwn && cause instanceof LogUnavailable) throw cause
+    return undefined // it is being created or deleted, or it may be a damaged group of another project
+  })
+  if (group === undefined || !(isOwn || isNamedByProject(group, defaultGroup, connection))) return undefined
+  const histories = await askForHistories({ connection, group, replica: ReplicaId(replica) })
+  if (histories.size === 0) return { group: name, classes: group.createdFor?.classes ?? [], isRunning: false }
+  const majority = Math.floor(histories.size / 2) + 1
+  const hosted = agreeOnItems(histories, majority, { itemsOf: (history) => history.hosted, keyOf: String })
+  return { group: name, classes: hosted.map(({ first }) => first), isRunning: true }
+}
+
+function arrivalsOf(groups: PlannedGroups): ReadonlyArray<Arrival> {
+  return groups.flatMap(({ group, actors }) =>
+    actors.map((one) => ({ type: defineActor(one).type, to: group })),
+  )
+}
+
+function acceptsMoves({ accept }: OwnFiles): boolean {
+  return accept?.includes("removed-class-data") === true
+}
+
+function moveErrorOf({ type, to }: Arrival, from: string): WrongBuild {
+  const { sentence, remedy } = moveRefusalOf({ type, from, to })
+  return new WrongBuild(type, { sentence }, `${remedy} (LOCKSTEP_ACCEPT)`)
 }
 
 function readHistories({ dataDir, replica }: OwnFiles): ReadonlyArray<HistoryFile> {
@@ -65,8 +143,9 @@ function readHistories({ dataDir, replica }: OwnFiles): ReadonlyArray<HistoryFil
     const shapes = contents?.["shapes"]
     if (contents === undefined || !isClassShapeArray(shapes)) return []
     const gone = new Set([...namesIn(contents["removed"]), ...namesIn(contents["moved"])])
-    const residents = shapes.map(({ type }) => type).filter((type) => !gone.has(type))
-    return { group: basename(file, ending), file, contents, residents }
+    const known = shapes.map(({ type }) => type)
+    const residents = known.filter((type) => !gone.has(type))
+    return { group: basename(file, ending), file, contents, known, residents }
   })
 }
 

@@ -6,19 +6,10 @@ import {
   checkRowVersion,
   classVersionsOf,
   OUTBOX_CLASS,
-  WrongBuild,
 } from "@lockstep/actor"
-import { type Build, type Digest, repeatsBuild, type ReplicaId } from "@lockstep/core"
-import {
-  type AcceptedRisk,
-  type Connection,
-  type Environment,
-  type GroupDescriptor,
-  REPLACING_LOG_PREFIX,
-} from "@lockstep/nats"
+import { type AcceptedRisk, REPLACING_LOG_PREFIX } from "@lockstep/nats"
 import type { ReplicaStatus } from "@lockstep/replication"
 import {
-  isClassShapeArray,
   checkClassShapes,
   checkReturningClass,
   checkStoredFields,
@@ -38,15 +29,19 @@ import { replaceFileAtomically } from "../storage/synced.ts"
 import { runAtOnce } from "../timing/time-slicer.ts"
 import { createPrivateFolder } from "../storage/private-files.ts"
 import { isReplicationMode } from "../classes/hosting.ts"
+import { agreeOnItems } from "../control/agree.ts"
+import {
+  askForHistories,
+  decodeHistory,
+  encodeHistory,
+  type GroupMember,
+  type History,
+  serveHistory,
+} from "./history-exchange.ts"
 
 /** A replica that is about to start in a group. */
-export interface StartingReplica {
-  readonly connection: Connection
-  readonly group: GroupDescriptor
-  readonly replica: ReplicaId
+export interface StartingReplica extends GroupMember {
   readonly definitions: ReadonlyMap<string, ActorDefinition>
-  readonly build: Build
-  readonly environment: Environment
   readonly options: {
     readonly actors: ReadonlyArray<ActorClass>
     /** The classes of all groups. */
@@ -56,27 +51,12 @@ export interface StartingReplica {
   }
 }
 
-interface History {
-  /** Oldest first. */
-  readonly shapes: ReadonlyArray<ClassShape>
-  /** The classes of the last build, including the outbox. Empty in the history of an earlier version of Lockstep. */
-  readonly hosted: ReadonlyArray<string>
-  /** The classes that have left the group, and have not returned. Their rows may remain. */
-  readonly removed: ReadonlyArray<string>
-  /** The `code` of the build that has run under each set of class versions. Only erasure-coded groups record it. */
-  readonly codes?: Readonly<Record<string, Digest>> | undefined
-}
-
 /** The partitions of a replica that has opened them, and has not yet read its log or heard from a peer. */
 export interface OpenedPartitions {
   readonly statuses: ReadonlyArray<ReplicaStatus>
   /** Reads the partitions' disks. Called only if a class leaves or arrives, and after a restore. */
   readonly readData: () => ReadonlyArray<PartitionData>
 }
-
-const FORMAT = 1
-/** How long a starting replica waits for a peer that is connected but does not reply. */
-const PEER_TIMEOUT_MS = 1000
 
 /**
  * The classes that a replica has hosted so far, with their versions and fields ("shapes"). The history is stored in
@@ -85,7 +65,6 @@ const PEER_TIMEOUT_MS = 1000
 export class ClassShapeHistory {
   readonly #replica: StartingReplica
   #shapes: History["shapes"]
-  readonly #codes: History["codes"]
   /** The classes of this build, including the outbox. */
   readonly #hosted: ReadonlyArray<string>
   /** The classes that the last build had, and this build lacks. */
@@ -100,7 +79,6 @@ export class ClassShapeHistory {
   private constructor(replica: StartingReplica, histories: ReadonlyArray<History>) {
     this.#replica = replica
     this.#shapes = histories.flatMap(({ shapes }) => shapes)
-    this.#codes = checkedCodesOf(replica, histories[0]?.codes)
     this.#hosted = [...classVersionsOf(replica.definitions).keys()]
     const leaving = this.#notHosted(histories.flatMap(({ hosted }) => hosted))
     this.#arriving = [...replica.definitions.values()].filter(({ type }) =>
@@ -123,7 +101,7 @@ export class ClassShapeHistory {
    */
   static async check(replica: StartingReplica): Promise<ClassShapeHistory> {
     const stored = read(replica)
-    const histories = stored === undefined ? await fetchPeerHistories(replica) : [stored]
+    const histories = stored === undefined ? await learnFromPeers(replica) : [stored]
     for (const { shapes, removed } of histories)
       checkClassShapes(
         [...replica.definitions.values()].filter(({ type }) => !removed.includes(type)),
@@ -149,7 +127,7 @@ export class ClassShapeHistory {
    */
   commit({ statuses, readData }: OpenedPartitions): void {
     if (statuses.some(({ lostLog }) => lostLog !== undefined)) return // leave the dataDir untouched
-    const { connection, group, replica, definitions } = this.#replica
+    const { group, definitions } = this.#replica
     const partitions =
       this.#arriving.length + this.#leaving.length + this.#restored.length > 0 ? readData() : []
     this.#checkLeaving(partitions)
@@ -160,19 +138,14 @@ export class ClassShapeHistory {
       if (!this.#shapes.some((shape) => shape.type === type))
         crdtStateAdapterOf(definition)?.checkStored?.(definition, documentsOf(type, statuses))
     const shapes = withoutRepeats([...this.#shapes, ...Array.from(definitions.values(), classShapeOf)])
-    const history: History = { shapes, hosted: this.#hosted, removed: this.removed, codes: this.#codes }
-    const text = `${JSON.stringify({ format: FORMAT, logId: group.logIds[0], ...history })}\n`
+    const history: History = { shapes, hosted: this.#hosted, removed: this.removed }
+    const text = encodeHistory(history, group)
     const file = fileOf(this.#replica)
     if (file !== undefined && !(existsSync(file) && readFileSync(file, "utf8") === text)) {
       createPrivateFolder(dirname(file))
       replaceFileAtomically(file, text)
     }
-    if (!trustsPeers(this.#replica)) return
-    const bytes = Buffer.from(text)
-    connection.subscribe(requestSubject(group.group, replica, "*"), (subject) => {
-      if (bytes.length <= (connection.nats.info?.max_payload ?? 0) && !connection.nats.isDraining())
-        connection.publishUnlessCongested(replySubject(group.group, senderOf(subject), replica), bytes)
-    })
+    serveHistory(this.#replica, text)
   }
 
   #checkLeaving(partitions: ReadonlyArray<PartitionData>): void {
@@ -212,31 +185,6 @@ export class ClassShapeHistory {
   }
 }
 
-/**
- * Adds the build of a replica with erasure-coded checkpoints to the recorded ones. In production, throws WrongBuild if
- * other code has run under the same class versions. Such a group's log names no builds, so this code would execute the old
- * entries again. The protocol itself keeps other class versions waiting for `upgradeSchema()`.
- */
-function checkedCodesOf(
-  { definitions, build, environment, group }: StartingReplica,
-  codes: History["codes"],
-): History["codes"] {
-  const [first] = definitions.values()
-  if (first === undefined || !isReplicationMode(first.mode) || first.mode.storage !== "shards")
-    return undefined
-  const versions = [...build.classes].map(([type, { version }]) => `${type}@${version}`).join(" ")
-  const code = codes?.[versions] ?? build.code
-  if (environment === "development" || code === build.code || repeatsBuild(build, { ...build, code }))
-    return { ...codes, [versions]: build.code }
-  throw new WrongBuild(
-    first.type,
-    {
-      sentence: `group ${group.group} has erasure-coded checkpoints, and has run other code, packages or variables under the same class versions. This build would execute old log entries again, and could change their results`,
-    },
-    "start the previous build. To deploy this one, raise the version of a class, and call upgradeSchema() first (docs/reference/rules/builds.md#choosing-the-cutover-yourself)",
-  )
-}
-
 function* documentsOf(type: string, partitions: ReadonlyArray<ReplicaStatus>): Iterable<Uint8Array> {
   for (const { documents } of partitions) yield* documents?.(type) ?? []
 }
@@ -253,78 +201,30 @@ function withoutRepeats(history: History["shapes"]): History["shapes"] {
 function read(replica: StartingReplica): History | undefined {
   const file = fileOf(replica)
   if (file === undefined || !existsSync(file)) return undefined
-  return decode(readFileSync(file), replica)
-}
-
-async function fetchPeerHistories(asking: StartingReplica): Promise<ReadonlyArray<History>> {
-  const { connection, group, replica } = asking
-  const pending = new Set<string>(group.rosters.flatMap(({ voters }) => voters))
-  pending.delete(replica)
-  if (pending.size === 0 || !trustsPeers(asking)) return []
-  const histories: Array<History> = []
-  const { promise, resolve } = Promise.withResolvers<void>()
-  const unsubscribe = connection.subscribe(replySubject(group.group, replica, "*"), (subject, bytes) => {
-    const history = pending.delete(senderOf(subject)) ? decode(bytes, asking) : undefined
-    if (history !== undefined) histories.push(history)
-    if (pending.size === 0) resolve()
-  })
-  // With a reply subject, the server immediately sends an empty "no responders" message for a peer that is
-  // not running.
-  for (const peer of pending)
-    connection.nats.publish(requestSubject(group.group, peer, replica), undefined, {
-      reply: replySubject(group.group, replica, peer),
-    })
-  const timer = setTimeout(resolve, PEER_TIMEOUT_MS)
-  await promise
-  clearTimeout(timer)
-  unsubscribe()
-  return histories
+  return decodeHistory(readFileSync(file), replica.group)
 }
 
 /**
- * Parses an encoded history of class versions and fields. Returns undefined if the history is corrupt, or if
- * it belongs to an earlier group that had the same name.
+ * Asks the peers for their histories. Where replicas vote, a peer may be faulty, and a false history could prevent this
+ * replica from starting. There, only what a quorum says counts.
  */
-function decode(bytes: Uint8Array, { group }: StartingReplica): History | undefined {
-  try {
-    const { format, logId, shapes, hosted, removed, codes }: Record<string, unknown> = JSON.parse(
-      Buffer.from(bytes).toString(),
-    )
-    if (format !== FORMAT || logId !== group.logIds[0] || !isClassShapeArray(shapes)) return undefined
-    const known = codes as History["codes"] // a wrong value differs from every build
-    return { shapes, hosted: namesIn(hosted), removed: namesIn(removed), codes: known }
-  } catch {
-    return undefined
-  }
-}
-
-export function namesIn(value: unknown): ReadonlyArray<string> {
-  return Array.isArray(value) ? value.map(String) : []
-}
-
-/**
- * Whether this replica accepts the history of class versions and fields from its peers. False in modes in
- * which replicas vote on results. In those modes a peer may be faulty, and a false history could prevent this
- * replica from starting.
- */
-function trustsPeers({ definitions }: StartingReplica): boolean {
-  return [...definitions.values()].every(({ mode }) => mode.traits.decides !== "votes")
+async function learnFromPeers(asking: StartingReplica): Promise<ReadonlyArray<History>> {
+  const answers = await askForHistories(asking)
+  const modes = Array.from(asking.definitions.values(), ({ mode }) => mode).filter(isReplicationMode)
+  const quorum = Math.max(...modes.map((mode) => (mode.traits.decides === "votes" ? mode.quorum : 1)))
+  if (quorum <= 1) return [...answers.values()]
+  if (answers.size < quorum) return []
+  const agreed = <Item>(itemsOf: (history: History) => ReadonlyArray<Item>): ReadonlyArray<Item> =>
+    agreeOnItems(answers, quorum, { itemsOf, keyOf: JSON.stringify }).map(({ first }) => first)
+  return [
+    {
+      shapes: agreed((one) => one.shapes),
+      hosted: agreed((one) => one.hosted),
+      removed: agreed((one) => one.removed),
+    },
+  ]
 }
 
 function fileOf({ options: { dataDir }, group, replica }: StartingReplica): string | undefined {
   return dataDir === undefined ? undefined : join(dataDir, `${group.group}-${replica}.shapes`)
-}
-
-// Both subjects have the form of checkpoint transfers, which the server permissions of every version allow.
-
-function requestSubject(group: string, to: string, from: string): string {
-  return `transfer.${group}.ask-shapes.${to}.${from}`
-}
-
-function replySubject(group: string, to: string, from: string): string {
-  return `transfer.${group}.shapes.${to}.${from}`
-}
-
-function senderOf(subject: string): string {
-  return subject.slice(subject.lastIndexOf(".") + 1)
 }

@@ -1,6 +1,12 @@
 import { defineActor, DefinitionError, type Injector } from "@lockstep/actor"
 import { GroupName } from "@lockstep/core"
-import { type Connection, type GroupDescriptor, LogUnavailable, openConnection } from "@lockstep/nats"
+import {
+  type Connection,
+  type GroupDescriptor,
+  listGroups,
+  LogUnavailable,
+  openConnection,
+} from "@lockstep/nats"
 import type { ClassLocation } from "@lockstep/replication"
 import {
   assignReplicaGroups,
@@ -11,6 +17,7 @@ import {
 } from "../group/assignment.ts"
 import type { GroupAssignment } from "../group/class-split.ts"
 import { unlessLogUnavailable } from "../group/find-group.ts"
+import { checkUnknownClasses, unknownClassesOf } from "../group/moved-classes.ts"
 import { usesLog } from "../classes/hosting.ts"
 import type { HostOptions } from "./host-options.ts"
 import type { GroupHost } from "./running-host.ts"
@@ -48,21 +55,23 @@ const LOG_TIMEOUT_MS = 1000
 
 /**
  * Divides a replica's classes into groups. A replica that has hosted all its classes before finds their
- * groups in its own files, and asks no server. Rejects with DefinitionError, LogUnavailable or TypeError.
+ * groups in its own files, and asks no server. Rejects with DefinitionError, LogUnavailable, WrongBuild or TypeError.
  */
 export async function planGroups(options: HostOptions, create: CreateGroup): Promise<GroupPlan> {
   const { actors, replica, dataDir, servers } = options
   const own = { actors, replica, dataDir, defaultGroup: GroupName(options.group ?? "main") }
   const stored = tryAssignStoredGroups(own)
-  if (stored?.isCertain === true) return completePlanOf(options, stored.groups)
   const offline = groupOptionsOf(options, stored?.groups ?? new Map())
+  if (stored?.isCertain === true && unknownClassesOf(options, offline).length === 0)
+    return completePlanOf(options, stored.groups)
   const canRunOffline = offline.some((one) => !one.actors.some(usesLog))
   const name = `lockstep-replica-${replica}`
   const connection = await openConnection({ ...options, name }, undefined, canRunOffline ? "messages" : "log")
   try {
     const assign = (): Promise<GroupAssignment> => assignReplicaGroups(connection, own)
-    let assigned = await (canRunOffline ? unlessLogUnavailable(assign(), LOG_TIMEOUT_MS) : assign())
-    if (assigned === undefined) {
+    const lookup = Promise.all([assign(), listGroups(connection)])
+    const found = await (canRunOffline ? unlessLogUnavailable(lookup, LOG_TIMEOUT_MS) : lookup)
+    if (found === undefined) {
       const isComplete = [...(stored?.groups.values() ?? [])].flat().length === new Set(actors).size
       const incomplete = new LogUnavailable(
         servers,
@@ -71,6 +80,12 @@ export async function planGroups(options: HostOptions, create: CreateGroup): Pro
       )
       return { groups: offline, ...(!isComplete && { incomplete }) }
     }
+    let [assigned, existing] = found
+    await checkUnknownClasses(connection, {
+      own: options,
+      groups: groupOptionsOf(options, assigned),
+      existing,
+    })
     // Replicas that list their classes in different orders may race for a name. The loser divides again.
     for (
       let left = assigned.size;

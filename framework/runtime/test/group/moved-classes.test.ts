@@ -3,9 +3,11 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { listGroups, openConnection } from "@lockstep/nats"
 import { type ActorClass, connect, host, type HostOptions, stateMachine } from "lockstep"
+import { createGroup } from "lockstep/admin"
 import { type Server, startServer } from "lockstep/develop"
 import { afterEach, beforeEach, describe, expect, it } from "vitest"
-import { tally } from "./tally.ts"
+import { HostGroup } from "../../../../test/groups/hosts.ts"
+import { tally, VOTING } from "./tally.ts"
 
 const ALONE = stateMachine({ faults: 0, faultModel: "crash" })
 const [Cart, Account, Moved] = [
@@ -63,6 +65,47 @@ describe("a class that gets another group", { timeout: 60_000 }, () => {
     await expect(addWith([Account], { group: "shop" })).rejects.toThrow(
       "moves the class Account to group shop",
     )
+  })
+
+  it.each([
+    ["the default group", Account, Moved, "to group bank, but its data is in group main"],
+    ["a named group", Moved, Account, "to group main, but its data is in group bank"],
+    ["one named group for another", Moved, tally("Account", ALONE, "vault"), "its data is in group bank"],
+  ])("is refused on a new disk, if it leaves %s", async (_, before, after, refusal) => {
+    await addWith([before])
+    const newDisk = { dataDir: join(dataDir, "new") }
+    await expect(addWith([after], newDisk)).rejects.toThrow(refusal)
+    expect(await addWith([before], newDisk)).toBe(2)
+  })
+
+  it("is refused on a new disk if only the peers know of it, and its new group has been created", async () => {
+    const [basket, account, moved] = [
+      tally("Cart", VOTING),
+      tally("Account", VOTING),
+      tally("Account", VOTING, "bank"),
+    ]
+    await using group = await HostGroup.start([basket], { server })
+    await group.stopAll()
+    for (const replica of group.names) await group.start(replica, { actors: [basket, account] })
+    await createGroup({
+      servers: server.url,
+      group: "bank",
+      actors: [moved],
+      replicas: group.names,
+      log: { copies: 1, maxBytes: 2 ** 26, maxEntryBytes: 2 ** 20 },
+      environment: "development",
+    })
+    await group.stop("r0")
+    await expect(group.start("r0", { actors: [basket, moved], dataDir })).rejects.toThrow(
+      "to group bank, but its data is in group main",
+    )
+  })
+
+  it("starts on a new disk after an accepted move, and beside another project's class of the same name", async () => {
+    await addWith([Account])
+    await addWith([Moved], ACCEPTING)
+    expect(await addWith([Moved], { dataDir: join(dataDir, "new") })).toBe(2)
+    expect(await addWith([Account], { dataDir: join(dataDir, "other"), group: "other" })).toBe(1)
   })
 
   it("needs the acceptance for one start, and again to return to its old actors", async () => {
