@@ -34,6 +34,26 @@ describe("today's replicas", { timeout: 600_000 }, () => {
     await expectSameAfterRestart(archive)
   })
 
+  it("repeat a killed 0.3.0's last calls only once its unrecorded variables are left out of the build", async () => {
+    await using archive = new Archive("0.3.0", "modes")
+    await archive.startServer()
+    const [group = ""] = Object.keys(classesOf(archive).modes)
+    const waiting = archive.startReplicas(
+      hostingsOf("modes", group).map((one) => Object.assign(one, { env: { FEE: "5" } })),
+    )
+    await vi.waitFor(async () => {
+      const reports = await waiting.reports()
+      expect(reports.map(({ isReady }) => isReady)).toEqual([false, false, false])
+      for (const { partitions } of reports)
+        expect(partitions.map(({ waits }) => waits).join()).toMatch(
+          /cannot switch builds yet.*not recorded the values of FEE/,
+        )
+    }, soon)
+    await waiting.end("SIGTERM")
+    await archive.start()
+    await expectWhole(archive, archive.expected.killed)
+  })
+
   it.each(versionsOf("signed"))("open the signed groups of a killed %s whole", async (version) => {
     await using archive = new Archive(version, "signed")
     const { killed, manifest = {} } = archive.expected

@@ -62,4 +62,14 @@ describe("a state machine whose results depend on the manifest's env", { timeout
     await using caller = await group.caller()
     expect(await caller.add("ada")).toBe(105)
   })
+
+  it("leaves the variables that LOCKSTEP_BUILD_ENV does not name out of the build", async () => {
+    await install({ BONUS: "100", LOCKSTEP_BUILD_ENV: "none" })
+    expect(await group.upgrade(ACTORS, "--min-calls", "0").ended).toMatchObject({ code: 0 })
+    await install({ BONUS: "100", REGION: "north", LOCKSTEP_BUILD_ENV: "none" })
+    await using caller = await group.caller()
+    expect(await caller.add("ada")).toBe(206)
+    await crash()
+    expect(await caller.add("ada")).toBe(307)
+  })
 })

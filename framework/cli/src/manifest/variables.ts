@@ -1,18 +1,21 @@
 import * as z from "zod"
 
 /** Variables that the rendered files or the replica program set, or depend on. */
-const RESERVED = /^(LOCKSTEP_(?!(ACTOR_BYTES_MAX|BACKUP_EVERY_MS|TRACE_KEYS)$).*|NODE_ENV|PATH|POD_INDEX|TZ)$/
+const RESERVED =
+  /^(LOCKSTEP_(?!(ACTOR_BYTES_MAX|BACKUP_EVERY_MS|BUILD_ENV|TRACE_KEYS)$).*|NODE_ENV|PATH|POD_INDEX|TZ)$/
 
 /** Variables that tune the process. They must stay changeable after a crash, for example to raise a memory limit. */
 const OF_THE_PROCESS = /^(LOCKSTEP_.*|OTEL_.*|NODE_OPTIONS|NODE_EXTRA_CA_CERTS)$/
 
-/** Returns those variables of the manifest's `env` that are part of the build. */
+/** Returns those variables of the manifest's `env` that are part of the build. `LOCKSTEP_BUILD_ENV` can narrow them. */
 export function buildVariablesOf({
   env = {},
 }: {
   readonly env?: Readonly<Record<string, string>> | undefined
 }): Record<string, string> {
-  return Object.fromEntries(Object.entries(env).filter(([name]) => !OF_THE_PROCESS.test(name)))
+  const listed = env["LOCKSTEP_BUILD_ENV"]?.split(",").map((name) => name.trim())
+  const isCovered = (name: string): boolean => !OF_THE_PROCESS.test(name) && (listed?.includes(name) ?? true)
+  return Object.fromEntries(Object.entries(env).filter(([name]) => isCovered(name)))
 }
 
 // These messages never quote the input, which may be a secret in the wrong place.

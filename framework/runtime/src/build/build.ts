@@ -6,7 +6,7 @@ import {
   usesMessaging,
 } from "@lockstep/actor"
 import { type Build, digest, type Digest, EARLIER_CODE_PART, SEMANTICS_VERSION } from "@lockstep/core"
-import { contentsUnder, packagesUnder, variablesUnder, versionsBefore } from "./earlier/versions.ts"
+import { contentsUnder, coversVariables, packagesUnder, repeatedVersionsOf } from "./earlier/versions.ts"
 import { describeEngine } from "./engine.ts"
 import type { ModuleDependencies } from "./module-graph.ts"
 import { dependenciesOfClasses } from "./modules.ts"
@@ -51,7 +51,7 @@ export function describeBuild(
   const partsUnder = (version: number): ReadonlyArray<readonly [string, string]> => [
     ["framework", String(version)],
     ["determinism", determinism],
-    ...variablePartsOf(variablesUnder(version, env)),
+    ...(coversVariables(version) ? variablePartsOf(env) : []),
     ...methods,
     ...packagesUnder(version, dependenciesUnder(version)).map(
       ([one, used]) => [`package ${one}`, used] as const,
@@ -70,7 +70,7 @@ export function describeBuild(
     // File names are only for display. The digest covers the contents.
     parts: limitParts([
       ...machine,
-      [EARLIER_CODE_PART, versionsBefore(semantics).map(codeUnder).join(" ")],
+      [EARLIER_CODE_PART, repeatedVersionsOf(semantics, env).map(codeUnder).join(" ")],
       ...partsUnder(semantics),
       ...files.map(([file, contents]) => [`module ${file}`, contents] as const),
     ]),

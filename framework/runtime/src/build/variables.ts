@@ -1,4 +1,5 @@
-import { digest } from "@lockstep/core"
+import { digest, SEMANTICS_VERSION } from "@lockstep/core"
+import { coversVariables } from "./earlier/versions.ts"
 
 /** Environment variables that the classes read, by name. */
 export type Variables = Readonly<Record<string, string>>
@@ -16,5 +17,9 @@ export function variablePartsOf(variables: Variables): ReadonlyArray<readonly [s
 export function withVariableAdvice(reason: string, differences: ReadonlyArray<string> = []): string {
   const names = differences.flatMap((one) => (one.startsWith(PART_PREFIX) ? (one.split(" ")[1] ?? []) : []))
   if (names.length === 0) return reason
+  const [, active = SEMANTICS_VERSION] =
+    differences.find((one) => one.startsWith("framework "))?.split(" ") ?? []
+  if (!coversVariables(Number(active)))
+    return `${reason}. The earlier version of Lockstep has not recorded the values of ${names.join(", ")}. If its replicas were killed, see docs/operating/upgrading-lockstep.md#after-a-crash`
   return `${reason}. To run the group's build, put ${names.join(", ")} back as before, and restart this replica. Change a variable with \`lockstep upgrade\`, or by restarting one replica at a time`
 }

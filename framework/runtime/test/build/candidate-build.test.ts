@@ -41,5 +41,6 @@ it("covers variables by their digests, but not in the builds of earlier releases
   )
   expect(one?.code).not.toBe(five?.code)
   expect(one?.parts.get("variable FEE")).toMatch(/^[\da-f]{16}$/)
-  expect(one?.parts.get("earlier code")).toBe(EARLIER.join(" "))
+  const [, ...earlier] = await possibleBuildsOf([Counter], "v1", { FEE: "one cent" })
+  expect(earlier.map(({ code }) => code)).toEqual(EARLIER)
 })

@@ -1,5 +1,4 @@
 import { LEGACY_SEMANTICS_VERSION } from "@lockstep/core"
-import type { Variables } from "../variables.ts"
 
 /** Returns the versions of the execution rules before `version` whose replicas have announced builds, newest first. */
 export function versionsBefore(version: number): ReadonlyArray<number> {
@@ -14,9 +13,17 @@ export function packagesUnder(
   return [...all.packages].filter(([name]) => version > 2 || all.imported.has(name))
 }
 
-/** Returns the variables that a build covers. Up to version 5, it covered none. */
-export function variablesUnder(version: number, variables: Variables): Variables {
-  return version > 5 ? variables : {}
+/** Whether a build covers the variables that its classes read. */
+export function coversVariables(version: number): boolean {
+  return version > 5
+}
+
+/**
+ * Returns the versions whose last results a build with these variables is known to repeat. A version that did not cover
+ * variables may have run with other values.
+ */
+export function repeatedVersionsOf(version: number, variables: object): ReadonlyArray<number> {
+  return versionsBefore(version).filter((one) => coversVariables(one) || Object.keys(variables).length === 0)
 }
 
 /** The file that defines a class, and the name that a debugger shows for it. They differ after a `sourceURL` comment. */
