@@ -204,7 +204,7 @@ describe("a state machine client", () => {
       w.client.flush()
     }
     send()
-    const { token, bytes } = w.network.toLog.splice(0)[0]
+    const { token, bytes } = w.network.toLog.pop()!
     const seq = w.put(bytes)
     send()
     w.append()
