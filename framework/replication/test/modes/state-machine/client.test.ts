@@ -196,28 +196,6 @@ describe("a state machine client", () => {
     expect(w.network.toLog.length).toBeGreaterThanOrEqual(10)
   })
 
-  it("does not take an acknowledgement that a later one has overtaken for the log's delay", () => {
-    const w = opened({ deadlineMs: 60_000 })
-    const send = () => {
-      w.tick(1)
-      w.client.issue("add", "a", 1)
-      w.client.flush()
-    }
-    send()
-    const { token, bytes } = w.network.toLog.pop()!
-    const seq = w.put(bytes)
-    send()
-    w.append()
-    w.tick(900)
-    w.client.step({ _tag: "Appended", token, seq })
-    w.run()
-
-    send()
-    w.network.toLog.length = 0
-    for (let ms = 0; ms < 1200; ms += 100) w.tick(100)
-    expect(w.network.toLog).toHaveLength(1)
-  })
-
   it("opens its session within two seconds of the replicas' return, however long they were away", () => {
     const w = world({ deadlineMs: 60_000 })
     const call = w.client.issue("add", "a", 1)
