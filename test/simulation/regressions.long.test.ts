@@ -12,6 +12,7 @@ pin({ mode: "state-machine" }, [
     "serves calls again if a voter takes its last checkpoint while it replays the entries after a cutover",
   ],
   [424_242_004_527, "expects no call during the faults if the only client loses its first openings"],
+  [116_501_693, "a halted replica notices a single burst of progress in an idle group"],
 ])
 
 pin({ mode: "state-machine", tables: true }, [

@@ -6,6 +6,7 @@ import {
   type ReplicaId,
   unlessMalformed,
 } from "@lockstep/core"
+import type { HaltReport } from "../../protocol/halt.ts"
 import type { ReplicaOptions } from "../../protocol/mode.ts"
 import type { SchemaTracker } from "./schema-tracker.ts"
 import { ForkDetector } from "./fork.ts"
@@ -80,8 +81,15 @@ export class PeerGossip {
     const report = this.#parseReport(from, bytes)
     if (report === undefined) return "malformed"
     if (!this.#voter.roster.voters.includes(report.replica)) return undefined
+    // The peer may have halted. It then needs this replica's position now, to recognise the next one as progress.
+    if (report.seq < this.#reportedSeq) this.#ticksSinceReport = REPORT_RESEND_TICKS
     const contradiction = this.#fork.handleReport(report)
     return contradiction && this.#report(contradiction.seq, contradiction.chain)
+  }
+
+  /** Returns the report to send when this replica halts, if it may rejoin. Idle peers that are ahead answer with theirs. */
+  halted({ reason, applied, chain }: HaltReport): Uint8Array | undefined {
+    return this.#votes > 1 && reason !== "log-recreated" ? this.#report(applied, chain) : undefined
   }
 
   /**

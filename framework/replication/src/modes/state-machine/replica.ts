@@ -837,6 +837,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (this.#isIn("Halted")) return
     const report = this.#report(reason, detail)
     this.#enter({ _tag: "Halted", report })
+    this.#sendToPeers(this.#peers.halted(report), outputs)
     outputs.push({ _tag: "Halt", report })
   }
 

@@ -140,13 +140,13 @@ describe("a replica whose log was rewritten", () => {
     // Not if that server claims more entries than it delivers.
     attach(protocol, 5)
     read(protocol, 3)
-    expect(tags(readRewritten(protocol))).toEqual(["Halt"])
+    expect(tags(readRewritten(protocol))).toEqual(["SendToPeer", "Halt"])
   })
 
   it("halts if a second server shows the same change", () => {
     const protocol = replica()
     readRewritten(protocol)
-    expect(tags(readRewritten(protocol))).toEqual(["Halt"])
+    expect(tags(readRewritten(protocol))).toEqual(["SendToPeer", "Halt"])
     expect(read(protocol, 4)).toEqual([])
   })
 
@@ -163,6 +163,16 @@ describe("a replica whose log was rewritten", () => {
     expect(report(protocol, r2, 6)).toEqual([])
   })
 
+  it("gets the position of an idle peer at once, so that it notices that peer's next step", () => {
+    const peer = fresh(r1)
+    attach(peer, 4)
+    read(peer, 1, 2, 3, 4)
+    const tick = () => tags(peer.step({ _tag: "Tick" })).includes("SendToPeer")
+    expect([tick(), tick()]).toEqual([true, false])
+    peer.step({ _tag: "Peer", from: r0, bytes: reportOf(replica()) })
+    expect([tick(), tick()]).toEqual([true, false])
+  })
+
   it("does not rejoin for f+1 voters that do not advance, because their reports may be stale", () => {
     const protocol = halted()
     const outputs = [r1, r2, r1, r2].flatMap((voter) => report(protocol, voter, 9))
@@ -174,7 +184,7 @@ describe("a replica whose log was rewritten", () => {
     report(protocol, r1, 9)
     report(protocol, r2, 9)
     readRewritten(protocol)
-    expect(tags(readRewritten(protocol))).toEqual(["Halt"])
+    expect(tags(readRewritten(protocol))).toEqual(["SendToPeer", "Halt"])
     expect(report(protocol, r1, 10)).toEqual([])
   })
 
@@ -193,7 +203,7 @@ describe("a replica whose log was rewritten", () => {
     for (const probation of ["open", "passed"] as const) {
       const protocol = replica(probation)
       readRewritten(protocol)
-      expect(tags(readRewritten(protocol))).toEqual(["Halt"])
+      expect(tags(readRewritten(protocol))).toEqual(["SendToPeer", "Halt"])
       expect([...report(protocol, r1, 9), ...report(protocol, r2, 9)]).toEqual([])
     }
   })

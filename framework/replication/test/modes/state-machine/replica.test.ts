@@ -188,7 +188,8 @@ describe("a state machine replica", () => {
     })
     const again = { _tag: "Reattach" }
     const complaint = { ...again, complaint: { reason: "log-gap" } }
-    expect(steps.flat()).toMatchObject([again, again, complaint, again, again, { _tag: "Halt" }])
+    const halt = [{ _tag: "SendToPeer" }, { _tag: "Halt" }]
+    expect(steps.flat()).toMatchObject([again, again, complaint, again, again, ...halt])
     expect(steps.flat().filter((output) => "complaint" in output)).toHaveLength(1)
     expect(w.replica(r0).status.halted?.reason).toBe("log-gap")
   })
