@@ -23,6 +23,11 @@ interface OwnFiles {
 /** The groups that a replica is about to host. */
 type PlannedGroups = ReadonlyArray<{ readonly group: string; readonly actors: ReadonlyArray<ActorClass> }>
 
+interface StartingReplica {
+  readonly own: OwnFiles
+  readonly groups: PlannedGroups
+}
+
 /** A class, and the group that a build gives it. */
 interface Arrival {
   readonly type: string
@@ -76,15 +81,12 @@ export function unknownClassesOf(own: OwnFiles, groups: PlannedGroups): Readonly
  */
 export async function checkUnknownClasses(
   connection: Connection,
-  {
-    own,
-    groups,
-    existing,
-  }: { readonly own: OwnFiles; readonly groups: PlannedGroups; readonly existing: ReadonlyArray<string> },
+  { own, groups }: StartingReplica,
+  existing: ReadonlyArray<string>,
 ): Promise<void> {
   const unknown = unknownClassesOf(own, groups)
   if (unknown.every(({ to }) => existing.every((name) => name === to))) return
-  const found = await Promise.all(existing.map((name) => readResidents(connection, own, name)))
+  const found = await Promise.all(existing.map((name) => readResidents(connection, { own, groups }, name)))
   const project = found.filter((one) => one !== undefined)
   for (const { type, to } of unknown) {
     const homes = project.filter(({ classes }) => classes.includes(type))
@@ -101,19 +103,25 @@ export async function checkUnknownClasses(
  */
 async function readResidents(
   connection: Connection,
-  { replica, group: defaultGroup = "main" }: OwnFiles,
+  { own, groups }: StartingReplica,
   name: string,
 ): Promise<
   { readonly group: string; readonly classes: ReadonlyArray<string>; readonly isRunning: boolean } | undefined
 > {
+  const [replica, defaultGroup] = [ReplicaId(own.replica), own.group ?? "main"]
   const isOwn = isFoundByName(name, defaultGroup)
   const group = await describeGroup(connection, GroupName(name)).catch((cause: unknown) => {
     if (isOwn && cause instanceof LogUnavailable) throw cause
     return undefined // it is being created or deleted, or it may be a damaged group of another project
   })
   if (group === undefined || !(isOwn || isNamedByProject(group, defaultGroup, connection))) return undefined
-  const histories = await askForHistories({ connection, group, replica: ReplicaId(replica) })
-  if (histories.size === 0) return { group: name, classes: group.createdFor?.classes ?? [], isRunning: false }
+  const isMember =
+    groups.some((one) => one.group === name) || group.rosters.some(({ voters }) => voters.includes(replica))
+  // The servers let only the members of a signed group ask its voters.
+  const mayAsk = isMember || group.authority === undefined
+  const histories = mayAsk ? await askForHistories({ connection, group, replica }) : undefined
+  if (histories === undefined || histories.size === 0)
+    return { group: name, classes: group.createdFor?.classes ?? [], isRunning: false }
   const majority = Math.floor(histories.size / 2) + 1
   const hosted = agreeOnItems(histories, majority, { itemsOf: (history) => history.hosted, keyOf: String })
   return { group: name, classes: hosted.map(({ first }) => first), isRunning: true }

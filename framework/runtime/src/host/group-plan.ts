@@ -81,11 +81,11 @@ export async function planGroups(options: HostOptions, create: CreateGroup): Pro
       return { groups: offline, ...(!isComplete && { incomplete }) }
     }
     let [assigned, existing] = found
-    await checkUnknownClasses(connection, {
-      own: options,
-      groups: groupOptionsOf(options, assigned),
+    await checkUnknownClasses(
+      connection,
+      { own: options, groups: groupOptionsOf(options, assigned) },
       existing,
-    })
+    )
     // Replicas that list their classes in different orders may race for a name. The loser divides again.
     for (
       let left = assigned.size;
