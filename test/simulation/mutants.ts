@@ -217,7 +217,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: PAST,
     find: "if (!isAwaited || this.#lastSeq >= executed) return undefined",
     replace: "return undefined",
-    seed: 20,
+    seed: 22,
     seedsMax: 100,
   },
   {
@@ -307,7 +307,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: CLIENT_SESSION,
     find: "if (isOnlyCopy && !batch.calls.includes(undefined)) this.#putBack(batch)",
     replace: "if (batch.calls.length > 0) this.#putBack(batch)",
-    seed: 71,
+    seed: 102,
     seedsMax: 1500,
   },
   {

@@ -22,7 +22,7 @@ export const PLACEMENT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "[without(target, inSync), without(inSync, target)]",
     replace: "[without(target, inSync), []]",
     mode: "primary-backup-moves",
-    seed: 144,
+    seed: 165,
     seedsMax: 1000,
   },
   {
@@ -52,7 +52,7 @@ export const PLACEMENT_MUTANTS: ReadonlyArray<Mutant> = [
     find: ".length < this.#zoneShare",
     replace: ".length <= this.#zoneShare",
     mode: "moves",
-    seed: 425,
+    seed: 617,
     seedsMax: 500,
   },
   {

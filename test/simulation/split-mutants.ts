@@ -18,7 +18,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "!this.#router.holdsMessagesTo(to.group) ||",
     replace: "true ||",
     mode: "splits",
-    seed: 2,
+    seed: 4,
     seedsMax: 500,
   },
   {

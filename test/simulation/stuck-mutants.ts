@@ -22,7 +22,7 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
     file: `${FOLDER}/replica.ts`,
     find: "    this.#cursor.attached(log, this.#nowMs)\n",
     replace: "    this.#cursor.attached(log, this.#nowMs)\n    this.#verdicts.appended(log.lastSeq)\n",
-    seed: 1953,
+    seed: 2005,
     seedsMax: 3000,
     stuckCalls: true,
   },
