@@ -117,12 +117,14 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     const definitions = this.#buildsOf(index)
     const liar = this.#liars.get(index)
     const conspire = this.#collusionOf(index)
+    // A build would move the log of a workload with earlier rules to today's.
+    const agreesOnCode = world.scenario.dataShards > 0 && world.workload.semantics === undefined
     return {
       needsAcks: this.#stuck !== undefined,
       onStart: () => ({
         ...this.#stuck?.optionsOf(index, rollout?.buildOf(index) ?? 0),
         definitions: definitions(),
-        ...((rollout !== undefined || world.scenario.dataShards > 0) && {
+        ...((rollout !== undefined || agreesOnCode) && {
           build: createFakeBuildDescriptor(definitions(), this.#buildNumberOf(index)),
         }),
       }),
