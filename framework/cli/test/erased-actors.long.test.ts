@@ -27,14 +27,19 @@ export const actors = [{ name: "Old" }, { name: "New", values: [] }].map((option
 })`
 const REPLICAS = ["replica-r0", "replica-r1"]
 
-/** Lets the replicas stand in for those of 0.2.0. Today's execute a log of rules 4, but answer no call in it. */
+/**
+ * Lets the replicas stand in for those of 0.2.0. Today's execute a log of rules 4, but answer no call in it. They would
+ * also take a checkpoint when they agree on their code, before this test has given the log those rules.
+ */
 function answerUnderEarlierRules({ project }: Deployed): void {
-  const check = /(function readsWireForm\(semantics\) \{\s+return )semantics >= 5/
-  const files = globSync(project.path("deploy/**/lockstep/dist/**/*.js")).filter((file) =>
-    check.test(readFileSync(file, "utf8")),
-  )
-  expect(files).not.toEqual([])
-  for (const file of files) writeFileSync(file, readFileSync(file, "utf8").replace(check, "$1true"))
+  for (const [name, answer] of Object.entries({ readsWireForm: true, agreesOnCode: false })) {
+    const check = new RegExp(`(function ${name}\\(semantics\\) \\{\\s+return )semantics >= \\d`)
+    const files = globSync(project.path("deploy/**/lockstep/dist/**/*.js")).filter((file) =>
+      check.test(readFileSync(file, "utf8")),
+    )
+    expect(files).not.toEqual([])
+    for (const file of files) writeFileSync(file, readFileSync(file, "utf8").replace(check, `$1${answer}`))
+  }
 }
 
 it("foresees, names and rescues an actor that execution rules 4 erase, and reports a salvage", async () => {
