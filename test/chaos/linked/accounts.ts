@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { pathToFileURL } from "node:url"
-import { type ActorClass, type Client, connect, OutcomeUnknown } from "lockstep"
+import { type ActorClass, type Client, connect, NotEnoughReplicas, OutcomeUnknown } from "lockstep"
 import { connectionOptionsOf } from "../../../framework/cli/src/keys/operator.ts"
 import { readManifest } from "../../../framework/cli/src/manifest/read.ts"
 import type { Project } from "../../../framework/cli/test/program.ts"
@@ -121,7 +121,7 @@ export class Teller implements AsyncDisposable {
   }
 
   async transfer(from: string, to: string, amount = 1): Promise<void> {
-    await this.#settle(this.#account(from).transfer(to, amount))
+    await this.#settle(() => this.#account(from).transfer(to, amount))
     this.acknowledged.set(`${from} ${to}`, (this.acknowledged.get(`${from} ${to}`) ?? 0) + 1)
   }
 
@@ -161,11 +161,15 @@ export class Teller implements AsyncDisposable {
     return this.#client.close()
   }
 
-  /** A call to a primary that is killed has an unknown outcome. A retry executes it at most once. */
-  #settle(call: Promise<unknown>): Promise<unknown> {
-    return call.catch((error: unknown) => {
+  /**
+   * A call to a primary that is killed has an unknown outcome. A retry executes it at most once. A call is refused, and
+   * not executed, if a replica is killed while the one before is still starting.
+   */
+  #settle(call: () => Promise<unknown>): Promise<unknown> {
+    return call().catch((error: unknown) => {
+      if (error instanceof NotEnoughReplicas) return this.#settle(call)
       if (!(error instanceof OutcomeUnknown)) throw error
-      return this.#settle(this.#client.retry(error))
+      return this.#settle(() => this.#client.retry(error))
     })
   }
 
