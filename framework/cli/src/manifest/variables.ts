@@ -2,7 +2,7 @@ import * as z from "zod"
 
 /** Variables that the rendered files or the replica program set, or depend on. */
 const RESERVED =
-  /^(LOCKSTEP_(?!(ACTOR_BYTES_MAX|BACKUP_EVERY_MS|BUILD_ENV|TRACE_KEYS)$).*|NODE_ENV|PATH|POD_INDEX|TZ)$/
+  /^(LOCKSTEP_(?!(ACCEPT|ACTOR_BYTES_MAX|BACKUP_EVERY_MS|BUILD_ENV|TRACE_KEYS)$).*|NODE_ENV|PATH|POD_INDEX|TZ)$/
 
 /** Variables that tune the process. They must stay changeable after a crash, for example to raise a memory limit. */
 const OF_THE_PROCESS = /^(LOCKSTEP_.*|OTEL_.*|NODE_OPTIONS|NODE_EXTRA_CA_CERTS)$/

@@ -31,7 +31,7 @@ export function replicaEnvironment(
   own: Readonly<Record<"name" | "module" | "data" | "key" | "ca", string>>,
 ): Record<string, string> {
   const { group, telemetry, drainMs, watchdogCpuMsMax, backups } = manifest
-  const accepted = acceptedRisksOf(manifest)
+  const accepted = [...acceptedRisksOf(manifest), manifest.env?.["LOCKSTEP_ACCEPT"] ?? []].flat()
   const inBuild = Object.keys(buildVariablesOf(manifest))
   return {
     ...classEnvironment(manifest, dirname(own.key)),
