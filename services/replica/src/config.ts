@@ -88,6 +88,7 @@ const RISKS: Readonly<Record<Acceptance, true>> = {
   "other-engine": true,
   "unverified-callers": true,
   "removed-class-data": true,
+  "unrecorded-code": true,
 }
 
 /**

@@ -165,12 +165,12 @@ describe("a setting is rejected by name", () => {
     [
       "ACCEPT",
       "all",
-      /Valid values: single-copy-log, sync-interval, unverified-sync-interval, old-server, other-engine, unverified-callers, removed-class-data$/,
+      /Valid values: single-copy-log, sync-interval, unverified-sync-interval, old-server, other-engine, unverified-callers, removed-class-data, unrecorded-code$/,
     ],
     [
       "ACCEPT",
       "single-copy-log,sync",
-      /Valid values: single-copy-log, sync-interval, unverified-sync-interval, old-server, other-engine, unverified-callers, removed-class-data$/,
+      /Valid values: single-copy-log, sync-interval, unverified-sync-interval, old-server, other-engine, unverified-callers, removed-class-data, unrecorded-code$/,
     ],
   ])("if it is invalid: LOCKSTEP_%s=%s", ([name, given, wanted]) =>
     Effect.gen(function* () {

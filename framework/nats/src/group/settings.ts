@@ -25,6 +25,7 @@ export type Environment = "development" | "production"
  * - `"other-engine"`: the replica executes although its JavaScript engine differs from the active build's.
  * - `"unverified-callers"`: an unsigned group trusts the `callerName` that a client claims.
  * - `"removed-class-data"`: a class is removed although it has data, which stays stored and unused.
+ * - `"unrecorded-code"`: the replica repeats calls whose code an earlier version of Lockstep has not recorded.
  */
 export type AcceptedRisk =
   | "single-copy-log"
@@ -34,6 +35,7 @@ export type AcceptedRisk =
   | "other-engine"
   | "unverified-callers"
   | "removed-class-data"
+  | "unrecorded-code"
 
 /** Size and replication of one partition's log. */
 export interface LogSettings {

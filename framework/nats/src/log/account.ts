@@ -1,4 +1,5 @@
-import { headers, PermissionViolationError } from "@nats-io/transport-node"
+import { headers } from "@nats-io/transport-node"
+import { isDenial } from "../connection/probe.ts"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
 import { callJetStreamWithRetries, jetStreamManagerOf } from "./stream.ts"
 
@@ -52,8 +53,4 @@ export async function isPermitted(
     if (nats.isClosed()) throw new LogUnavailable(nats.getServer(), "the connection is closed")
     return !isDenial(cause) // a stream without a leader does not answer
   }
-}
-
-function isDenial(cause: unknown): boolean {
-  return cause instanceof Error && [cause, cause.cause].some((one) => one instanceof PermissionViolationError)
 }

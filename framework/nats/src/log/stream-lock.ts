@@ -1,6 +1,6 @@
 import { JetStreamApiError } from "@nats-io/jetstream"
-import { PermissionViolationError } from "@nats-io/transport-node"
 import type { Connection } from "../connection/connection.ts"
+import { isDenial } from "../connection/probe.ts"
 
 interface StreamLock {
   readonly stream: string
@@ -50,7 +50,7 @@ async function createConsumer(
   const reply = await nats
     .request(subject, JSON.stringify({ stream_name: stream, config }), { timeout: LOCK_TIMEOUT_MS })
     .catch((cause: Error) => {
-      if (![cause, cause.cause].some((one) => one instanceof PermissionViolationError)) throw cause
+      if (!isDenial(cause)) throw cause
     })
   const { error } =
     reply?.json<{ readonly error?: ConstructorParameters<typeof JetStreamApiError>[0] }>() ?? {}

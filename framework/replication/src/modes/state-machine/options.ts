@@ -26,6 +26,8 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
    * production an operator makes this decision. With erasure coding, any code executes the log.
    */
   readonly mayWaive?: boolean
+  /** Why `build` may differ from the code that has answered calls under earlier rules. See `UnrecordedCalls`. */
+  readonly codeDoubt?: string | undefined
   /**
    * Log position of the entry that activated this replica's build. Set it if `restore` is a checkpoint taken
    * by the previous build. The replica then re-executes the entries between the checkpoint and this position.

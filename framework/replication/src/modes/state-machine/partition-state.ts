@@ -24,6 +24,7 @@ import { BuildCutover } from "./build-cutover.ts"
 import type { Checkpointer, CheckpointHeader } from "./checkpoint.ts"
 import { CodeAgreement } from "./code-agreement.ts"
 import { votesOnStuckCalls } from "./earlier/rules.ts"
+import { UnrecordedCalls } from "./earlier/unrecorded-calls.ts"
 import { STATE_MACHINE_ENTRIES, type StateMachineEnvelope } from "./entries.ts"
 import { StateMachineMessaging } from "./messaging.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
@@ -95,6 +96,7 @@ export class PartitionState {
   readonly cutover: BuildCutover
   readonly secret: PartitionSecret
   readonly code: CodeAgreement
+  readonly unrecorded: UnrecordedCalls
   readonly execution: BatchExecutor
   readonly gate = new ExecutionGate()
   readonly split: SplitTracker
@@ -124,7 +126,9 @@ export class PartitionState {
     this.schema = new SchemaTracker(definitions, options)
     const secret = (this.secret = new PartitionSecret(options, () => this.cutover.semantics))
     this.code = new CodeAgreement(options, { votes, keepsCopies }, this)
-    this.cutover = new BuildCutover(options, { votes, roster, keepsCopies, awaited: [secret, this.code] })
+    this.unrecorded = new UnrecordedCalls(options.codeDoubt, () => this.cutover)
+    const awaited = [secret, this.code, this.unrecorded]
+    this.cutover = new BuildCutover(options, { votes, roster, keepsCopies, awaited })
     const { gate } = this
     const facts: PartitionFacts = {
       partitioning: () => this.split.partitioning,
@@ -251,6 +255,7 @@ export class PartitionState {
     this.#appliedSeq = seq
     this.#prunedRows = 0
     const envelope = STATE_MACHINE_ENTRIES.read(entry)
+    this.unrecorded.read(envelope)
     const activation = this.cutover.read({ seq, timeNs }, envelope)
     if (activation !== undefined) {
       this.schema.handleBuildChange(activation)

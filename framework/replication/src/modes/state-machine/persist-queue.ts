@@ -10,18 +10,31 @@ type Persist = CheckpointOutput & { readonly _tag: "Persist" }
 export class PersistQueue {
   /** The position of that checkpoint. */
   neededSeq: number | undefined
-  /** The later checkpoints, while that one is being written. */
-  #held: Array<Persist> | undefined
+  readonly #isPaused: () => boolean
+  readonly #held: Array<Persist> = []
+  #isWritingNeeded = false
+
+  /** No checkpoint reaches the disk while the queue `isPaused`. */
+  constructor(isPaused: () => boolean) {
+    this.#isPaused = isPaused
+  }
 
   add(persist: Persist, outputs: Array<ReplicaOutput>): void {
-    if (this.#held === undefined) outputs.push(persist)
-    else this.#held.push(persist)
-    if (persist.changes.seq === this.neededSeq) this.#held ??= []
+    this.#held.push(persist)
+    this.flush(outputs)
   }
 
   persisted(seq: number, outputs: Array<ReplicaOutput>): void {
-    if (this.#held === undefined || seq < (this.neededSeq ?? 0)) return
-    outputs.push(...this.#held)
-    this.#held = undefined
+    if (seq >= (this.neededSeq ?? 0)) this.#isWritingNeeded = false
+    this.flush(outputs)
+  }
+
+  flush(outputs: Array<ReplicaOutput>): void {
+    while (!this.#isWritingNeeded && !this.#isPaused()) {
+      const next = this.#held.shift()
+      if (next === undefined) return
+      outputs.push(next)
+      this.#isWritingNeeded = next.changes.seq === this.neededSeq
+    }
   }
 }

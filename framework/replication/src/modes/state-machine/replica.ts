@@ -84,7 +84,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   readonly #cutover: BuildCutover
   readonly #peers: PeerGossip
   readonly #checkpoints: CheckpointTracker
-  readonly #persists = new PersistQueue()
+  /** A restart with the right code must not find a whole checkpoint of doubted code. No replica starts from its shard. */
+  readonly #persists = new PersistQueue(() => this.#state.unrecorded.isAwaited && !this.#holding.coding)
   readonly #verdicts: VerdictVoter
   /** Undefined without a watchdog. */
   readonly #quarantines: QuarantineRequester | undefined
@@ -139,7 +140,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   get status(): ReplicaStatus {
-    const { actors, sessions, schema, execution, messaging, stoppedAt } = this.#state
+    const { actors, sessions, schema, execution, messaging, stoppedAt, unrecorded } = this.#state
     const { seq: applied, chain } = stoppedAt ?? this.#cursor
     const [phase, stuck] = [this.#phase, this.#stuck]
     return {
@@ -150,6 +151,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         (phase._tag === "Following" || phase._tag === "Halted") &&
         schema.waitReason === undefined &&
         this.#cursor.waitReason === undefined &&
+        !unrecorded.isAwaited &&
         // A replica on probation announces no build, and no peer waits for it.
         (this.#cutover.isReadyAs(this.#voter.role) || this.#voter.probation === "open") &&
         this.#hasReadAll &&
@@ -334,7 +336,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   get #mayAppend(): boolean {
-    return this.#voter.role !== "unlisted" && this.#voter.probation !== "open"
+    const { role, probation } = this.#voter
+    return role !== "unlisted" && probation !== "open" && !this.#state.unrecorded.isAwaited
   }
 
   #sendReleased(outputs: Array<ReplicaOutput>): void {
@@ -382,6 +385,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         this.#cutover.leave()
         break
       case "Tick": {
+        this.#persists.flush(outputs)
         this.#reads.tick()
         this.#state.secret.tick()
         this.#state.code.tick()
@@ -443,7 +447,10 @@ export class StateMachineReplica implements ReplicaProtocol {
 
   #reportWaitReason(outputs: Array<ReplicaOutput>): void {
     // The active build in the restored checkpoint may be long outdated.
-    const turn = this.#hasReadAll ? (this.#cutover.waitReason ?? this.#state.code.waitReason) : undefined
+    const { unrecorded, cutover, code } = this.#state
+    const turn = this.#hasReadAll
+      ? (unrecorded.waitReason ?? cutover.waitReason ?? code.waitReason)
+      : undefined
     const fetching = this.#phase._tag === "Transferring" ? this.#phase.transfer.waitReason : undefined
     const record = this.#phase._tag === "ReadingAhead" ? this.#phase.record : undefined
     const waits =
@@ -702,7 +709,7 @@ export class StateMachineReplica implements ReplicaProtocol {
    */
   get #isBuildConfirmed(): boolean {
     if (this.#cutover.isStated) return this.#hasReadAll && !this.#cutover.isFollowing
-    if (this.#cutover.awaitsFirstBuild) return false
+    if (this.#cutover.awaitsFirstBuild || this.#state.unrecorded.isAwaited) return false
     const { code, executes } = this.#state
     // A replica that has stopped at an upgrade has executed every entry under the agreement before it.
     if (code.isBinding && executes) return this.#hasReadAll && !code.isAwaited

@@ -168,3 +168,37 @@ it("agrees as soon as a log of earlier rules has adopted today's", () => {
     waits: expect.stringMatching(OTHER_CODE),
   })
 })
+
+describe("a replica whose code is in doubt", () => {
+  const earlier = { ...old, build: { ...old.build, parts: new Map([["framework", "5"]]) } }
+  const doubting = { semantics: 5, codeDoubt: "it may have other code" }
+
+  it("answers nothing after calls whose code the log lacks, and goes on once the log has it", () => {
+    const cluster = stoppedGroup()
+    for (const name of cluster.names) start(cluster, name, earlier, { semantics: 5 })
+    pay(cluster)
+    for (const name of cluster.names) start(cluster, name, changed, doubting)
+    const [sent, held] = [cluster.seen.sent.length, pay(cluster)]
+    expect(cluster.seen.sent).toHaveLength(sent)
+    expect(cluster.replica(r0).status).toMatchObject({ caughtUp: false, waits: doubting.codeDoubt })
+
+    for (const name of cluster.names) start(cluster, name, old, { semantics: 5 })
+    cluster.advance(2000)
+    expect(value(held)).toBe(78)
+    for (const name of cluster.names) start(cluster, name, old, doubting)
+    expect(value(pay(cluster))).toBe(67)
+  })
+
+  it("stores no whole checkpoint, from which a restart with the right code would go on", () => {
+    const copies = stateMachine({ faults: 1, faultModel: "byzantine" })
+    const cluster = new Cluster(copies, { actors: old.actors, checkpointEveryBatches: 2 })
+    for (const name of cluster.names) cluster.node(name).lose()
+    for (const name of cluster.names) start(cluster, name, old, { semantics: 5, build: undefined })
+    pay(cluster)
+    for (const name of cluster.names) start(cluster, name, changed, doubting)
+    const held = pay(cluster)
+    for (const name of cluster.names) start(cluster, name, old, { semantics: 5 })
+    cluster.advance(2000)
+    expect(value(held)).toBe(78)
+  })
+})
