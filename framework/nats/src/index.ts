@@ -34,6 +34,7 @@ export {
 export { type SiteCluster, startSiteCluster } from "./dev-server/sites.ts"
 export { TcpRelay } from "./dev-server/tcp-relay.ts"
 export { readBackupTime, writeBackupTime } from "./group/backup-record.ts"
+export { readHostedClasses, recordHostedClasses } from "./group/class-record.ts"
 export { probeSubject } from "./connection/probe.ts"
 export { LOCKSTEP_VERSION } from "./group/lockstep-version.ts"
 export { recordReplicaStart } from "./group/first-start.ts"

@@ -2,7 +2,12 @@ import { addAbortListener } from "node:events"
 import { setTimeout as sleep } from "node:timers/promises"
 import { GroupName } from "@lockstep/core"
 import { type Connection, LogUnavailable, openConnection, UnknownGroup } from "@lockstep/nats"
-import { moveSlowLeaders, releaseSeeds, truncateLogsIfHalfFull } from "@lockstep/operator"
+import {
+  moveSlowLeaders,
+  recordRunningClasses,
+  releaseSeeds,
+  truncateLogsIfHalfFull,
+} from "@lockstep/operator"
 import { requestReplicaReports } from "@lockstep/operator/readers"
 import { errorMessageOf } from "@lockstep/operator/text"
 import type { ReplicationMode } from "@lockstep/replication"
@@ -100,4 +105,5 @@ async function truncateGroup(
   for (const { partition, obstacle } of logs)
     if (obstacle !== undefined) printStderr(`The log of ${group}/${partition} is not truncated: ${obstacle}`)
   await releaseSeeds(connection, GroupName(group))
+  await recordRunningClasses(connection, { group, quorum: mode.quorum }, replicas)
 }

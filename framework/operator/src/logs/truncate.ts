@@ -3,13 +3,16 @@ import {
   type Connection,
   type ConnectionOptions,
   describeGroup,
+  type GroupDescriptor,
   openConnection,
   readLogSize,
 } from "@lockstep/nats"
 import type { ReplicationMode } from "@lockstep/replication"
 import { automaticTruncationPositionOf, checkTruncationMargin, needsTruncation } from "@lockstep/runtime"
 import { truncateUnlessNeeded } from "../earlier/guarded-truncation.ts"
+import { requestReplicaReports } from "../readers/status/survey.ts"
 import { readCertificates } from "./log-certificates.ts"
+import { recordRunningClasses } from "./running-classes.ts"
 
 /** Options for {@link truncateLogs}. */
 export interface TruncateOptions extends Omit<ConnectionOptions, "name"> {
@@ -53,6 +56,9 @@ export interface TruncatedLog {
  * If a state machine may have erased actors that its replicas have yet to save, the function also searches it for
  * erased actors, on the subjects `status.>` and `transfer.>`. If it finds one or cannot search, it reports an `obstacle`.
  *
+ * If it may use `status.>` and update the streams, it also records which classes the replicas host. No replica then
+ * starts one of them in another group.
+ *
  * Rejects with LogUnavailable (some logs may have been truncated), ServerTooOld, UnknownGroup or
  * UnsafeSetting.
  *
@@ -69,13 +75,20 @@ export interface TruncatedLog {
  * ```
  */
 export async function truncateLogs(options: TruncateOptions): Promise<ReadonlyArray<TruncatedLog>> {
-  const { marginEntries } = options
+  const { marginEntries, mode } = options
   checkTruncationMargin(marginEntries)
   return await truncatePartitions(options, {
     isDue: () => Promise.resolve(true),
     cutoffOf: (checkpointSeq) => checkpointSeq - marginEntries,
+    async finish(connection, { group, rosters }) {
+      const voters = rosters.flatMap((roster) => roster.voters)
+      const { replicas } = await requestReplicaReports(connection, group, voters, REPORTS_TIMEOUT_MS)
+      await recordRunningClasses(connection, { group, quorum: mode.quorum }, replicas)
+    },
   })
 }
+
+const REPORTS_TIMEOUT_MS = 500
 
 /**
  * Truncates the logs that are at least half full, by the same policy that replicas apply automatically.
@@ -99,6 +112,7 @@ interface TruncationRule {
   ): Promise<boolean>
   /** Returns the position below which entries are removed. */
   cutoffOf(checkpointSeq: number, firstSeq: number): number
+  finish?(connection: Connection, group: GroupDescriptor): Promise<void>
 }
 
 async function truncatePartitions(
@@ -121,6 +135,7 @@ async function truncatePartitions(
       if (obstacle !== undefined) logs.push({ partition, firstSeq, lastSeq, obstacle })
       else logs.push({ partition, firstSeq: Math.max(below, firstSeq), lastSeq })
     }
+    await rule.finish?.(connection, group)
     return logs
   } finally {
     await connection.close()

@@ -2,7 +2,13 @@ import { readdirSync, statSync } from "node:fs"
 import { basename, join } from "node:path"
 import { type ActorClass, defineActor, WrongBuild } from "@lockstep/actor"
 import { GroupName, ReplicaId } from "@lockstep/core"
-import { type AcceptedRisk, type Connection, describeGroup, LogUnavailable } from "@lockstep/nats"
+import {
+  type AcceptedRisk,
+  type Connection,
+  describeGroup,
+  LogUnavailable,
+  readHostedClasses,
+} from "@lockstep/nats"
 import { moveRefusalOf } from "../classes/class-data.ts"
 import { isClassShapeArray } from "../classes/class-shape.ts"
 import { agreeOnItems } from "../control/agree.ts"
@@ -33,6 +39,9 @@ interface Arrival {
   readonly type: string
   readonly to: string
 }
+
+/** The signs that a class lives in a group, from the weakest. Anyone can create a group before the deployment. */
+const Evidence = { None: 0, Created: 1, Hosted: 2, Running: 3 } as const
 
 /** A replica's history of one group. */
 interface HistoryFile {
@@ -89,25 +98,23 @@ export async function checkUnknownClasses(
   const found = await Promise.all(existing.map((name) => readResidents(connection, { own, groups }, name)))
   const project = found.filter((one) => one !== undefined)
   for (const { type, to } of unknown) {
-    const homes = project.filter(({ classes }) => classes.includes(type))
-    const here = homes.find(({ group }) => group === to)
-    // Running replicas outweigh a record, which anyone can create before the deployment.
-    const source = homes.find(({ isRunning }) => here === undefined || (isRunning && !here.isRunning))
+    const here = project.find(({ group }) => group === to)?.evidence.get(type) ?? Evidence.None
+    // An accepted move leaves the class in the records of both groups, and only running replicas tell which is current.
+    const least = here === Evidence.Hosted ? here : here + 1
+    const source = project.find(({ group, evidence }) => group !== to && (evidence.get(type) ?? 0) >= least)
     if (source !== undefined) throw moveErrorOf({ type, to }, source.group)
   }
 }
 
 /**
- * Returns the classes that most of a group's running replicas host, or else those for which it was created. Returns
- * undefined for a group of another project.
+ * Returns the classes that most of a group's running replicas host, or else those that its metadata names, each with
+ * its `Evidence`. Returns undefined for a group of another project.
  */
 async function readResidents(
   connection: Connection,
   { own, groups }: StartingReplica,
   name: string,
-): Promise<
-  { readonly group: string; readonly classes: ReadonlyArray<string>; readonly isRunning: boolean } | undefined
-> {
+): Promise<{ readonly group: string; readonly evidence: ReadonlyMap<string, number> } | undefined> {
   const [replica, defaultGroup] = [ReplicaId(own.replica), own.group ?? "main"]
   const isOwn = isFoundByName(name, defaultGroup)
   const group = await describeGroup(connection, GroupName(name)).catch((cause: unknown) => {
@@ -120,11 +127,16 @@ async function readResidents(
   // The servers let only the members of a signed group ask its voters.
   const mayAsk = isMember || group.authority === undefined
   const histories = mayAsk ? await askForHistories({ connection, group, replica }) : undefined
-  if (histories === undefined || histories.size === 0)
-    return { group: name, classes: group.createdFor?.classes ?? [], isRunning: false }
+  if (histories === undefined || histories.size === 0) {
+    const evidence = new Map<string, number>(
+      group.createdFor?.classes.map((type) => [type, Evidence.Created]),
+    )
+    for (const type of await readHostedClasses(connection, group.group)) evidence.set(type, Evidence.Hosted)
+    return { group: name, evidence }
+  }
   const majority = Math.floor(histories.size / 2) + 1
   const hosted = agreeOnItems(histories, majority, { itemsOf: (history) => history.hosted, keyOf: String })
-  return { group: name, classes: hosted.map(({ first }) => first), isRunning: true }
+  return { group: name, evidence: new Map(hosted.map(({ first }) => [first, Evidence.Running])) }
 }
 
 function arrivalsOf(groups: PlannedGroups): ReadonlyArray<Arrival> {

@@ -1,9 +1,10 @@
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { listGroups, openConnection } from "@lockstep/nats"
+import { GroupName } from "@lockstep/core"
+import { listGroups, openConnection, readHostedClasses } from "@lockstep/nats"
 import { type ActorClass, connect, host, type HostOptions, stateMachine } from "lockstep"
-import { createGroup } from "lockstep/admin"
+import { createGroup, truncateLogs } from "lockstep/admin"
 import { type Server, startServer } from "lockstep/develop"
 import { afterEach, beforeEach, describe, expect, it } from "vitest"
 import { HostGroup } from "../../../../test/groups/hosts.ts"
@@ -116,3 +117,60 @@ describe("a class that gets another group", { timeout: 60_000 }, () => {
     await expect(addWith([Moved])).rejects.toThrow("to group bank, but its data is in group main")
   })
 })
+
+describe(
+  "a class that has joined its group later, and whose replicas are all down",
+  { timeout: 60_000 },
+  () => {
+    const PRODUCTION = {
+      environment: "production",
+      accept: ["single-copy-log", "sync-interval", "unverified-sync-interval"],
+    } as const
+
+    async function hostUntilRecorded(
+      actors: ReadonlyArray<ActorClass>,
+      group: string,
+      accept: typeof ACCEPTING.accept | [] = [],
+    ) {
+      const options = { ...PRODUCTION, accept: [...PRODUCTION.accept, ...accept], servers: server.url }
+      await using _ = await host({ ...options, actors, replica: "r0", dataDir, create: { replicas: ["r0"] } })
+      await using connection = await openConnection({ servers: server.url, name: "operator" })
+      await expect
+        .poll(() => readHostedClasses(connection, GroupName(group)), { timeout: 30_000 })
+        .toContain("Account")
+    }
+
+    it("is refused on a new disk, also if its new group has been created for it", async () => {
+      await addWith([Cart], PRODUCTION)
+      await hostUntilRecorded([Cart, Account], "main")
+      const newDisk = { ...PRODUCTION, dataDir: join(dataDir, "new") }
+      await expect(addWith([Moved], newDisk)).rejects.toThrow("its data is in group main")
+      const log = { copies: 1, maxBytes: 2 ** 26, maxEntryBytes: 2 ** 20 } as const
+      await createGroup({
+        ...PRODUCTION,
+        servers: server.url,
+        group: "bank",
+        actors: [Moved],
+        replicas: ["r0"],
+        log,
+      })
+      await expect(addWith([Moved], newDisk)).rejects.toThrow("its data is in group main")
+      expect(await addWith([Account, Cart], PRODUCTION)).toBe(1)
+    })
+
+    it("does not return to its old actors on a new disk, after an accepted move", async () => {
+      await hostUntilRecorded([Account], "main")
+      await hostUntilRecorded([Moved], "bank", ACCEPTING.accept)
+      const newDisk = { ...PRODUCTION, dataDir: join(dataDir, "new") }
+      await expect(addWith([Account], newDisk)).rejects.toThrow("its data is in group bank")
+    })
+
+    it("is recorded by truncateLogs() for replicas that have not done so", async () => {
+      await using group = await HostGroup.start([Cart, Account], { server })
+      await using connection = await openConnection({ servers: server.url, name: "operator" })
+      expect(await readHostedClasses(connection, GroupName("main"))).toEqual([])
+      await truncateLogs({ servers: group.server.url, mode: ALONE, marginEntries: 0 })
+      expect((await readHostedClasses(connection, GroupName("main"))).toSorted()).toEqual(["Account", "Cart"])
+    })
+  },
+)
