@@ -1,14 +1,29 @@
-import { LEGACY_SEMANTICS_VERSION, SEMANTICS_VERSION } from "@lockstep/core"
-import { probeSubject } from "@lockstep/nats"
+import type { ActorDefinition } from "@lockstep/actor"
+import { type Build, LEGACY_SEMANTICS_VERSION, SEMANTICS_VERSION } from "@lockstep/core"
+import {
+  type AcceptedRisk,
+  type Connection,
+  type Environment,
+  type GroupDescriptor,
+  probeSubject,
+} from "@lockstep/nats"
 import { coversVariables } from "../build/earlier/versions.ts"
+import type { Variables } from "../build/variables.ts"
 import { ask } from "../control/ask.ts"
 import { STATUS } from "../control/questions.ts"
-import type { ReplicaSetup } from "../host/replica-parts.ts"
 
-type StartingReplica = Pick<
-  ReplicaSetup,
-  "connection" | "group" | "definitions" | "options" | "environment" | "build"
->
+interface StartingReplica {
+  readonly connection: Connection
+  readonly group: GroupDescriptor
+  readonly definitions: ReadonlyMap<string, ActorDefinition>
+  readonly environment: Environment
+  readonly build: Build
+  readonly options: {
+    readonly accept?: ReadonlyArray<AcceptedRisk>
+    readonly build?: string
+    readonly env?: Variables
+  }
+}
 
 interface RunningPeer {
   readonly build: string
