@@ -44,7 +44,7 @@ function answerUnderEarlierRules({ project }: Deployed): void {
 
 it("foresees, names and rescues an actor that execution rules 4 erase, and reports a salvage", async () => {
   await using bank = new Deployed(SOURCE)
-  await bank.render()
+  await bank.render({ env: { LOCKSTEP_ACCEPT: "unrecorded-code" } })
   answerUnderEarlierRules(bank)
   bank.supervisor.start()
   await bank.succeed("apply")
