@@ -38,7 +38,9 @@ mark(Command({ args: [HttpRequest.schema({ body: "json" })] }), Account, "onHook
 mark(Query(), Account, "charged")
 mark(Command(), Card, "charge")
 Replicated({ name: "Account", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })(Account)
-Replicated({ name: "Card", version: 1, group: "cards", mode: primaryBackup({ replication: "synchronous" }) })(Card)
+// A busy machine must not cost the primary its lease while it waits for the provider.
+const timing = { leaseMs: 10_000 }
+Replicated({ name: "Card", version: 1, group: "cards", mode: primaryBackup({ replication: "synchronous", timing }) })(Card)
 export const actors = [Account, Card]
 `)
 const { project, supervisor } = bank
