@@ -5,7 +5,7 @@ import { readStreamInfo } from "../log/stream.ts"
 import { updateStream } from "../log/stream-update.ts"
 import { streamName } from "../log/subjects.ts"
 
-/** Metadata key of a group's first log: the classes that its replicas have ever hosted, separated by commas. */
+/** This metadata key of a group's first log lists every class that its replicas have hosted, separated by commas. */
 const HOSTED_KEY = "lockstep.hosted_classes"
 
 /** Returns the classes that a group is known to have hosted. Rejects with LogUnavailable. */
@@ -16,7 +16,7 @@ export async function readHostedClasses(
   return hostedIn((await readStreamInfo(connection, streamName(group, Partition(0))))?.config.metadata)
 }
 
-/** Adds classes to that record, if the user may change the group's logs. Rejects with LogUnavailable. */
+/** Records that a group hosts these classes, if the NATS user may update its streams. Rejects with LogUnavailable. */
 export async function recordHostedClasses(
   connection: Connection,
   group: GroupName,

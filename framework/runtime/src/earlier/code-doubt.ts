@@ -32,8 +32,10 @@ interface RunningPeer {
 }
 
 const PROBLEM = "an earlier version of Lockstep has not recorded the code of this group's last calls"
-/** How long to wait for peers that are connected but do not answer, and for the others once one has. */
-const [TIMEOUT_MS, GRACE_MS] = [3000, 300]
+/** A replica waits this long for peers that are connected but do not answer. */
+const TIMEOUT_MS = 3000
+/** After the first answer, a replica waits this long for the other peers. */
+const GRACE_MS = 300
 
 /**
  * Returns why a state machine's replica may lack the code with which an earlier version has answered calls. It matters
@@ -56,13 +58,14 @@ async function findCause(replica: StartingReplica): Promise<string | undefined> 
   if (variables.length > 0) return `the values of ${variables.join(", ")} may have changed`
   const peers = replica.group.authority === undefined ? await askPeers(replica) : undefined
   if (peers === undefined) return "the servers do not let a replica ask its peers for theirs"
+  // Peers of the earlier version decide while one runs, because upgraded peers may share this replica's mistake.
   const earlier = peers.filter(({ semantics }) => semantics < SEMANTICS_VERSION)
   for (const peer of earlier.length > 0 ? earlier : peers)
     if (!peer.isDoubted && (await hasBuildOf(peer, replica))) return undefined
   return peers.length > 0 ? "the running replicas have other code or another Node, or wait too" : undefined
 }
 
-/** Returns undefined if the servers deny the question, as they do in every signed group. */
+/** Asks the running peers for their builds. Returns undefined if the servers deny the question. */
 async function askPeers({
   connection,
   group,
@@ -83,7 +86,7 @@ async function askPeers({
   return [...answers.values()]
 }
 
-/** Whether the peer's version of Lockstep would give this replica's classes the peer's build. */
+/** Returns true if the peer runs this replica's classes. The digest is computed as the peer's version computes it. */
 async function hasBuildOf(peer: RunningPeer, replica: StartingReplica): Promise<boolean> {
   const { definitions, options, build } = replica
   if (peer.semantics >= SEMANTICS_VERSION) return peer.build === build.digest.slice(0, 8)

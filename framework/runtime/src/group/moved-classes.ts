@@ -40,7 +40,10 @@ interface Arrival {
   readonly to: string
 }
 
-/** The signs that a class lives in a group, from the weakest. Anyone can create a group before the deployment. */
+/**
+ * Ranks the signs that a class lives in a group: the group was created for it, has hosted it, or runs it now. Creation
+ * counts least, because anyone can create a group before the deployment.
+ */
 const Evidence = { None: 0, Created: 1, Hosted: 2, Running: 3 } as const
 
 /** A replica's history of one group. */

@@ -26,7 +26,10 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
    * production an operator makes this decision. With erasure coding, any code executes the log.
    */
   readonly mayWaive?: boolean
-  /** Why `build` may differ from the code that has answered calls under earlier rules. See `UnrecordedCalls`. */
+  /**
+   * A message for operators, which is set if `build` may differ from the code that an earlier version of Lockstep has
+   * run. The replica then answers nothing while the log does not name that code. See `UnrecordedCalls`.
+   */
   readonly codeDoubt?: string | undefined
   /**
    * Log position of the entry that activated this replica's build. Set it if `restore` is a checkpoint taken

@@ -84,7 +84,10 @@ export class StateMachineReplica implements ReplicaProtocol {
   readonly #cutover: BuildCutover
   readonly #peers: PeerGossip
   readonly #checkpoints: CheckpointTracker
-  /** A restart with the right code must not find a whole checkpoint of doubted code. No replica starts from its shard. */
+  /**
+   * The queue writes no checkpoint while this replica may run the wrong code, because a restart with the right code
+   * would go on from that state. It still writes erasure-coded shards, from which no replica restarts.
+   */
   readonly #persists = new PersistQueue(() => this.#state.unrecorded.isAwaited && !this.#holding.coding)
   readonly #verdicts: VerdictVoter
   /** Undefined without a watchdog. */

@@ -1,9 +1,11 @@
 import type { StateMachineEnvelope } from "../entries.ts"
 import { agreesOnCode } from "./rules.ts"
 
-/** What the log has recorded as of the last entry. */
+/** The facts that tell whether the log names the code of its calls, as of the last entry that the replica has read. */
 interface Records {
+  /** True once the log names an active build. */
   readonly isStated: boolean
+  /** The version of the execution rules that apply. */
   readonly semantics: number
 }
 
@@ -22,7 +24,7 @@ export class UnrecordedCalls {
     this.#records = records
   }
 
-  /** Whether the replica releases, announces and attests nothing. */
+  /** True while the replica must send no results, announce no build and attest no checkpoint. */
   get isAwaited(): boolean {
     if (!this.#hasCalls) return false
     const { isStated, semantics } = this.#records()
