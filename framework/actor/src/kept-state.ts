@@ -36,7 +36,7 @@ function checkTables(
   const stray = findLostTable(actor, tableFields) ?? findStrayTable(actor, trees)
   if (stray !== undefined || trees.length === 0 || treesOf(actor).length === trees.length) return stray
   // The pages of a table that has left its field will be deleted, so it must not hide in a large one.
-  const state = encodedStateOf(actor, values.wire)
+  const state = encodedStateOf(actor, values.wire, { tables: "emptied" })
   return state instanceof Unsupported ? state : undefined
 }
 

@@ -16,6 +16,8 @@ import {
   ownWork,
   readerOf,
   requireFreeStack,
+  tablesIn,
+  type TableSlot,
   tagOf,
   Unsupported,
   writeRefusedOutcome,
@@ -158,10 +160,13 @@ class Transaction {
   /** Describes how the changes of another run differ from this one's, if they do. */
   differenceFrom(other: Transaction): string | undefined {
     if (!isDeepStrictEqual(this.actions, other.actions)) return "sent different messages or events"
-    const isSame = ({ target, key, actor }: Draft, index: number): boolean => {
+    const isSame = (draft: Draft, index: number): boolean => {
+      const { target, key, actor } = draft
       const [twin, { form }] = [other.drafts[index], target.member]
       if (twin === undefined || !isOf(twin, target, key)) return false
       if (actor === undefined || twin.actor === undefined) return actor === twin.actor
+      // Only an actor's last draft is kept. The others would each repeat its earlier writes to tables.
+      if (draft !== this.drafts.findLast((one) => isOf(one, target, key))) return true
       const state = encodedStateOf(actor, form)
       return !(state instanceof Unsupported) && hasState(twin.actor, state, form)
     }
@@ -196,7 +201,7 @@ class Transaction {
       ? new ActorPages(this.#host.pages, definition.type, key, treesOf(copy), this.#writes)
       : undefined
     const isCompared = member.kind === "query" && this.#host.beginCheck !== undefined
-    const before = isCompared ? encodedStateOf(copy, member.form) : undefined
+    const hasChanged = isCompared ? changeDetectorOf(target, copy) : undefined
     position.transaction = { totals: this.#totals, call: (call) => this.#call(frame, call) }
     invoker.pages = pages
     this.#running = frame
@@ -207,8 +212,7 @@ class Transaction {
       this.drafts.length = draftCount
       return NO_ACTIONS
     }
-    if (before instanceof Buffer && !hasState(copy, before, member.form))
-      return refuse(new Refusal("QueryChangedState", queryChangedDetailOf(member)))
+    if (hasChanged?.() === true) return refuse(new Refusal("QueryChangedState", queryChangedDetailOf(member)))
     if (member.kind === "query") return NO_ACTIONS
     const { actions } = invoker
     const actor = isDeleting(actions) ? undefined : dataOf(target, copy, pages)
@@ -390,6 +394,19 @@ function problemOf(caller: Frame, target: ResolvedMethod, key: string): string |
 
 function isOf(one: Pick<Draft, "target" | "key">, { definition }: ResolvedMethod, key: string): boolean {
   return one.key === key && one.target.definition === definition
+}
+
+/** Returns a function that tells whether an actor has changed since. It reads only the tables that were written to. */
+function changeDetectorOf({ definition, member }: ResolvedMethod, actor: object): () => boolean {
+  const options = definition.hasTables ? ({ tables: "emptied" } as const) : undefined
+  const contentsOf = (): ReadonlyArray<TableSlot["contents"]> =>
+    tablesIn(actor).map(([, slot]) => slot.contents)
+  const [state, before] = [encodedStateOf(actor, member.form, options), contentsOf()]
+  const isSame = ({ tree, buffer }: TableSlot["contents"], i: number): boolean =>
+    tree === before[i]?.tree &&
+    (buffer === before[i]?.buffer || isDeepStrictEqual(buffer.all, before[i]?.buffer.all))
+  return () =>
+    state instanceof Buffer && !(hasState(actor, state, member.form, options) && contentsOf().every(isSame))
 }
 
 /**

@@ -22,6 +22,7 @@ type Change =
   | readonly ["fill", from: number, count: number, size: number]
   | readonly ["delete", key: TableKey]
   | readonly ["deleteRange", range: TableRange]
+  | readonly ["take", range: TableRange, count: number, returnedEvery: number]
   | readonly ["clear" | "swap" | "replace"]
 
 /** The part of a table's API that a sorted `Map` can imitate. */
@@ -50,6 +51,13 @@ function apply(fields: Fields, changes: ReadonlyArray<Change>, create: () => Sor
     else if (change[0] === "delete") fields.writes += Number(fields.one.delete(change[1]))
     else if (change[0] === "deleteRange")
       for (const [key] of fields.one.range(change[1])) fields.one.delete(key)
+    else if (change[0] === "take")
+      for (let i = 1; i <= change[2]; i++)
+        for (const [key, value] of fields.one.range({ ...change[1], limit: 1 + (i % 2) })) {
+          fields.writes += value.length
+          fields.one.delete(key)
+          if (i % change[3] === 0) set(key, 0)
+        }
     else if (change[0] === "clear") fields.one.clear()
     else if (change[0] === "swap") [fields.one, fields.two] = [fields.two, fields.one]
     else fields.two = create()
@@ -156,6 +164,10 @@ const change: fc.Arbitrary<Change> = fc.oneof(
   { weight: 5, arbitrary: fc.tuple(fc.constant("fill" as const), fc.nat(300), fc.nat(120), fc.nat(900)) },
   { weight: 4, arbitrary: fc.tuple(fc.constant("delete" as const), key) },
   { weight: 3, arbitrary: fc.tuple(fc.constant("deleteRange" as const), fc.oneof(range, span)) },
+  {
+    weight: 4,
+    arbitrary: fc.tuple(fc.constant("take" as const), fc.oneof(range, span), fc.nat(30), fc.nat(9)),
+  },
   { weight: 1, arbitrary: fc.tuple(fc.constantFrom("clear" as const, "swap" as const, "replace" as const)) },
 )
 const command = fc.record({

@@ -279,6 +279,15 @@ describe.each(["guarded", "checked"] as const)("a transaction with determinism: 
     expect(writing).toEqual(refused("InvalidArgument", "can call only queries"))
   })
 
+  it("notices a query's write to a table, unless the query takes it back", () => {
+    const { run } = bank()
+    const look = (index: number) => run((_, context) => context.call(Account, "b").look(index))
+    expect(look(script((self) => self.lines.set(1, "new").size))).toEqual(
+      determinism === "checked" ? refused("QueryChangedState", "look") : returned(1),
+    )
+    expect(look(script((self) => self.lines.set(1, "new").delete(1)))).toEqual(returned(true))
+  })
+
   it("keeps no change that a query makes", () => {
     const { call, run, balances } = bank()
     call("b", "deposit", 1)

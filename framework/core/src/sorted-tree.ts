@@ -47,19 +47,24 @@ export class SortedTree<T> {
     return this.#children?.flatMap((child) => child.all) ?? this.#items
   }
 
-  /** Iterates over the items from `low` up to, but without, `high`. */
+  /**
+   * Iterates over the items from `low` up to, but without, `high`. With `filter`, it returns only the items whose
+   * aggregate value is true, and skips each subtree whose value is false.
+   */
   *between<Key>(
     range: { readonly low: Key; readonly high: Key },
     direction: "forward" | "reverse",
     compare: KeyComparator<T, Key>,
+    filter?: TreeAggregator<T, boolean>,
   ): Generator<T, undefined> {
-    if (this.isEmpty) return
+    if (this.isEmpty || (filter !== undefined && !this.summarize(filter))) return
     const first = childIndex(this.#search(range.low, compare))
     const last = childIndex(this.#search(range.high, compare))
     for (let i = first; i <= last; i++) {
       const at = direction === "forward" ? i : first + last - i
       const [item, child] = [this.#items[at] as T, this.#children?.[at]] // in bounds
-      if (child !== undefined) yield* child.between(range, direction, compare)
+      if (child !== undefined) yield* child.between(range, direction, compare, filter)
+      else if (filter?.of(item) === false) continue
       else if (compare(item, range.low) >= 0 && compare(item, range.high) < 0) yield item
     }
   }

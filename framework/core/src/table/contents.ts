@@ -1,5 +1,6 @@
 import { type ByteReader, type ByteWriter, Malformed } from "../bytes.ts"
-import { SortedTree } from "../sorted-tree.ts"
+import { SortedTree, type TreeAggregator } from "../sorted-tree.ts"
+import { type Gaps, NO_GAPS, rangesAround, withGap } from "./gaps.ts"
 import { ALL_KEYS, type KeyRange } from "./key.ts"
 import { type PageEntry, weightOf } from "./page.ts"
 import {
@@ -12,6 +13,7 @@ import {
   readTree,
   type ScanDirection,
   scanTree,
+  type TreePlace,
   writeTree,
 } from "./page-tree.ts"
 
@@ -28,6 +30,8 @@ export interface TableContents {
   readonly bufferBytes: number
   /** Whether the buffer replaces or deletes an entry in a page. */
   readonly hidesEntries: boolean
+  /** The stored entries that the buffer has deleted. They are not encoded, so the first range finds them after decoding. */
+  gaps: Gaps | undefined
 }
 
 export const EMPTY_TABLE: TableContents = {
@@ -37,6 +41,7 @@ export const EMPTY_TABLE: TableContents = {
   buffer: SortedTree.of([]),
   bufferBytes: 0,
   hidesEntries: false,
+  gaps: NO_GAPS,
 }
 
 const BUFFER_BYTES_DUE = 2048
@@ -58,7 +63,7 @@ export function withEntry(
   pages: PageReader,
   entry: PageEntry,
 ): { readonly contents: TableContents; readonly leaf: number | undefined } {
-  const { size, tree, lastKey, buffer, bufferBytes, hidesEntries } = contents
+  const { size, tree, lastKey, buffer, bufferBytes, hidesEntries, gaps } = contents
   const [key, value] = entry
   const [buffered, stored] = [buffer.get(key, compare), findStored(contents, pages, key)]
   const [old, isStored] = [buffered?.[1] ?? stored?.value ?? "", stored?.value !== undefined]
@@ -73,18 +78,43 @@ export function withEntry(
       buffer: buffer.with(key, kept, compare),
       bufferBytes: bufferBytes + weightOf(kept) - weightOf(buffered),
       hidesEntries: hidesEntries || isStored,
+      gaps: gaps && value === "" && stored?.value !== undefined ? withGap(gaps, key, stored.nextKey) : gaps,
     },
   }
 }
 
+/** Skips each run of deleted entries in one step, so that a range costs the same after any number of deletions. */
 export function entriesIn(
-  { tree, buffer }: TableContents,
+  contents: TableContents,
   pages: PageReader,
   range: KeyRange = ALL_KEYS,
   direction: ScanDirection = "forward",
 ): Generator<PageEntry, undefined> {
-  const stored = tree === undefined ? [].values() : scanTree(tree, pages, range, direction)
-  return overlay(stored, buffer.between(range, direction, compare), direction)
+  const { buffer, hidesEntries } = contents
+  const written = buffer.between(range, direction, compare, hidesEntries ? HAS_VALUE : undefined)
+  return overlay(storedIn(contents, pages, range, direction), written, direction)
+}
+
+const HAS_VALUE: TreeAggregator<PageEntry, boolean> = {
+  of: ([, value]) => value !== "",
+  combine: (values) => values.includes(true),
+}
+
+/** Returns the stored entries that have not been deleted. */
+function* storedIn(
+  contents: TableContents,
+  pages: PageReader,
+  range: KeyRange,
+  direction: ScanDirection,
+): Generator<PageEntry, undefined> {
+  const { tree, buffer } = contents
+  if (tree === undefined) return
+  contents.gaps ??= buffer.all.reduce(
+    (gaps, [key, value]) => (value === "" ? withGap(gaps, key, findInTree(tree, pages, key).nextKey) : gaps),
+    NO_GAPS,
+  )
+  for (const part of rangesAround(contents.gaps, range, direction))
+    yield* scanTree(tree, pages, part, direction)
 }
 
 /** Whether the buffer must move into pages. No page may keep what a command has replaced or deleted. */
@@ -131,14 +161,10 @@ export function readTableContents(reader: ByteReader): TableContents {
     key <= (entries[i - 1]?.[0] ?? "") || (value === "" && stored?.hidesEntries !== true)
   if (entries.some(isInvalid))
     throw new Malformed("the entries of a table are not in order, or one has no value")
-  return { ...contentsOf(entries), ...stored, tree }
+  return { ...contentsOf(entries), ...stored, tree, gaps: stored?.hidesEntries ? undefined : NO_GAPS }
 }
 
-function findStored(
-  { tree, lastKey }: TableContents,
-  pages: PageReader,
-  key: string,
-): ReturnType<typeof findInTree> | undefined {
+function findStored({ tree, lastKey }: TableContents, pages: PageReader, key: string): TreePlace | undefined {
   return tree === undefined || key > lastKey ? undefined : findInTree(tree, pages, key)
 }
 

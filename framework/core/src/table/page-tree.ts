@@ -1,6 +1,6 @@
 import type { ByteReader, ByteWriter } from "../bytes.ts"
 import { invariant } from "../invariant.ts"
-import type { KeyRange } from "./key.ts"
+import { ALL_KEYS, type KeyRange } from "./key.ts"
 import {
   childrenOf,
   countOf,
@@ -49,17 +49,26 @@ export interface DiscardedSubtrees {
   lastPageOf(tree: number): number
 }
 
-/** Returns the number of the leaf to which a key belongs, and the key's value if it has one. */
-export function findInTree(
-  { id, root }: PageTree,
-  pages: PageReader,
-  key: string,
-): { readonly leaf: number; readonly value: string | undefined } {
+/** The place of a key in a tree. */
+export interface TreePlace {
+  /** The number of the leaf to which the key belongs. */
+  readonly leaf: number
+  /** Undefined if the tree lacks the key. */
+  readonly value: string | undefined
+  /** If the tree has the key, this is the next one, or a bound above all keys. */
+  readonly nextKey: string
+}
+
+export function findInTree({ id, root }: PageTree, pages: PageReader, key: string): TreePlace {
+  let [nextPage, nextAt]: [Buffer | undefined, number] = [undefined, 0]
   for (let number = root; ;) {
     const page = pages.read(id, number)
     const at = floorIn(page, key)
-    if (levelOf(page) === 0)
-      return { leaf: number, value: keyAt(page, at) === key ? valueAt(page, at) : undefined }
+    if (at + 1 < countOf(page)) [nextPage, nextAt] = [page, at + 1]
+    if (levelOf(page) === 0) {
+      const value = keyAt(page, at) === key ? valueAt(page, at) : undefined
+      return { leaf: number, value, nextKey: nextPage ? keyAt(nextPage, nextAt) : ALL_KEYS.high }
+    }
     number = Number(valueAt(page, at))
   }
 }
