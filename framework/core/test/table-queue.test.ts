@@ -1,5 +1,5 @@
-import type { Buffer } from "node:buffer"
 import {
+  asBuffer,
   decodeState,
   encodeState,
   flushed,
@@ -16,7 +16,7 @@ type Queues = Table<[queue: number, place: number], string>
 class StoredQueues {
   reads = 0
   table: Queues
-  readonly #pages = new Map<number, Buffer | undefined>()
+  readonly #pages = new Map<number, Uint8Array | undefined>()
 
   constructor(queues: number, length: number) {
     this.table = new Table(
@@ -30,12 +30,12 @@ class StoredQueues {
     slot.binding = this
   }
 
-  read(_: number, page: number): Buffer {
+  read(_: number, page: number) {
     this.reads++
-    return this.#pages.get(page)!
+    return asBuffer(this.#pages.get(page)!)
   }
 
-  write(_: number, page: number, bytes: Buffer | undefined): void {
+  write(_: number, page: number, bytes: Uint8Array | undefined): void {
     this.#pages.set(page, bytes)
   }
 
