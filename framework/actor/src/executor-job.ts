@@ -23,6 +23,12 @@ import { CALLS_PER_HEAP_CHECK } from "./working-set.ts"
  */
 const BATCH_ROW_BYTES_MAX = 4 * 1024 * 1024
 
+/**
+ * A batch ends early once its migrations, or its handlers, have taken this long. Its progress is then committed, and
+ * its other actors are unlocked.
+ */
+const BATCH_WORK_MS_MAX = 250
+
 /** The state that all jobs of an executor share. */
 export interface ExecutorParts extends ActorSurroundings {
   readonly admission: Admission
@@ -61,6 +67,10 @@ export class Job {
   #pages: ReadonlyArray<ChangedPage> | undefined
   /** The size of the rows of the actors that are finished, and of all changed pages. */
   #rowBytes = 0
+  /** The time after which no further handler starts. Undefined for a client's batch, whose caller has a deadline. */
+  readonly #handlersUntilMs: number | undefined
+  /** The time after which no further actor is loaded. Undefined until one needs a migration. */
+  #migrationsUntilMs: number | undefined
 
   constructor(parts: ExecutorParts, execution: ExecutionRequest, outcomes: OutcomeBuffer) {
     this.parts = parts
@@ -72,6 +82,8 @@ export class Job {
     this.#actions = execution.routes && []
     this.#rows = execution.actors.map(() => undefined)
     this.#loadAll()
+    const hasHandlers = execution.commands.length > 1 && execution.commands[0]?.message !== undefined
+    this.#handlersUntilMs = hasHandlers ? parts.options.clock() + BATCH_WORK_MS_MAX : undefined
   }
 
   get hasRemaining(): boolean {
@@ -99,6 +111,7 @@ export class Job {
     const last = actor === undefined ? undefined : this.actors[actor]
     if (last?._tag === "Loaded") this.#rowBytes += last.takePageBytes()
     if (actor !== undefined) this.#finishActor(actor, next)
+    if (next > 0 && this.#isPast(this.#handlersUntilMs)) return false
     return this.#rowBytes < BATCH_ROW_BYTES_MAX && !this.#isCrowdedAt(next)
   }
 
@@ -140,10 +153,10 @@ export class Job {
     }
   }
 
-  /** Loads the commands' actors until the heap is crowded. */
+  /** Loads the commands' actors until the heap is crowded, or their migrations have taken too long. */
   #loadAll(): void {
     for (const { actor: index, member } of this.execution.commands) {
-      if (this.#isCrowdedAt(this.#end)) break
+      if (this.#isCrowdedAt(this.#end) || (this.#end > 0 && this.#isPast(this.#migrationsUntilMs))) break
       this.#end++
       const target = this.execution.actors[index]
       let actor = this.actors[index]
@@ -159,13 +172,18 @@ export class Job {
     const { type, key, decoded } = target
     const row = decoded === undefined ? target.row : undefined // CRDTs have no migrations
     const definition = definitions.get(type)
+    const migrates = definition !== undefined && needsMigration(definition, row)
+    if (migrates) this.#migrationsUntilMs ??= this.parts.options.clock() + BATCH_WORK_MS_MAX
     // A stuck migration has a quarantine of its own, because a call of any method would run it.
     const detail =
-      gate?.admit(type, key, member) ??
-      (definition && needsMigration(definition, row) ? gate?.admit(type, key, "migrations") : undefined)
+      gate?.admit(type, key, member) ?? (migrates ? gate?.admit(type, key, "migrations") : undefined)
     if (detail !== undefined) return { _tag: "Quarantined", gate: { admit: () => detail } }
     if (definition === undefined) return { _tag: "UnknownClass" }
     return new LoadedActor(this.parts, this, target, definition)
+  }
+
+  #isPast(timeMs: number | undefined): boolean {
+    return timeMs !== undefined && this.parts.options.clock() > timeMs
   }
 
   /** Whether the batch must end before this command, because its actors would fill the heap. */

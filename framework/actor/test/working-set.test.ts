@@ -8,9 +8,11 @@ import {
 } from "@lockstep/actor"
 import { decodeOutcomes, encode } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
+import type { ActorToExecute, CommandToExecute, ExecutorOptions } from "../src/execution.ts"
 import { mode, returned, Stage } from "./stage.ts"
 
 let constructed = 0
+let added = 0
 
 @Replicated({ name: "Tally", version: 1, mode })
 class Tally {
@@ -27,6 +29,7 @@ class Tally {
 
   @Command()
   add(): number {
+    added++
     return ++this.count
   }
 }
@@ -59,12 +62,42 @@ it("an executor postpones the rest of a batch whose rows have grown large", asyn
   expect(await runBatch("grow")).toEqual({ rows: 4, postponed: 96 })
 })
 
-/** Calls a method of 100 new actors. */
-async function runBatch(member: string, options?: { readonly isHeapCrowded: () => boolean }) {
+describe("an executor whose clock advances by 100 ms with each actor", () => {
+  it("postpones the rest of a batch of messages, but finishes a client's batch", async () => {
+    const options = { clock: () => 100 * added }
+    const sender = { group: "main", type: "Tally", key: "a" }
+    const message = { id: "id", sender, missed: 0, kind: "message" } as const
+    expect(await runBatch("add", options, { message })).toEqual({ rows: 3, postponed: 97 })
+    expect(await runBatch("add", options)).toEqual({ rows: 100, postponed: 0 })
+  })
+
+  it("migrates only the first actors of a batch, and postpones the other commands", async () => {
+    let migrated = 0
+    const migrations = { 1: (state: object) => (migrated++, { ...state }) }
+    @Replicated({ name: "Tally", version: 2, mode, migrations })
+    class Later extends Tally {}
+    const [row] = (await execute("add", {}, {})).rows
+    const options = { clock: () => 100 * migrated, definitions: defineActors([Later]) }
+    expect(await runBatch("add", options, { row })).toEqual({ rows: 3, postponed: 97 })
+    expect(migrated).toBe(3)
+  })
+})
+
+/** The stored row of each actor, and the message that each command handles. */
+type Inputs = Partial<Pick<ActorToExecute, "row"> & Pick<CommandToExecute, "message">>
+
+/** Calls a method of 100 actors. */
+function execute(member: string, options: Partial<ExecutorOptions>, { row, message }: Inputs) {
   const machine = { clock: () => 5, random: () => 0.5, uuid: () => "uuid", onUncaught: () => undefined }
   const executor = new Executor({ ...machine, definitions, ...options })
-  const actors = keysOf(100).map((key) => ({ type: "Tally", key, id: key, row: undefined }))
-  const commands = actors.map((_, actor) => ({ actor, member, args: encode([]), trace: undefined }))
+  const actors = keysOf(100).map((key) => ({ type: "Tally", key, id: key, row }))
+  const commands = actors.map((_, actor) => ({
+    actor,
+    member,
+    args: encode([]),
+    trace: undefined,
+    ...(message && { message }),
+  }))
   const batch = {
     token: 1,
     client: "crqhmv_1",
@@ -73,9 +106,11 @@ async function runBatch(member: string, options?: { readonly isHeapCrowded: () =
     room: 10_000,
     kind: "command",
   } as const
-  const { outcomes, rows } = await new Promise<ExecutionResult>((resolve) =>
-    executor.run({ ...batch, actors, commands }, resolve),
-  )
+  return new Promise<ExecutionResult>((resolve) => executor.run({ ...batch, actors, commands }, resolve))
+}
+
+async function runBatch(member: string, options: Partial<ExecutorOptions> = {}, inputs: Inputs = {}) {
+  const { outcomes, rows } = await execute(member, options, inputs)
   return {
     rows: rows.filter((row) => row !== undefined).length,
     postponed: decodeOutcomes(outcomes, 100).filter(

@@ -38,6 +38,8 @@ export type ReplicaEvent =
   | ({ readonly event: "replica-slow" } & SlowReplicaReport)
   /** A replica that was slow takes its full part again. */
   | { readonly event: "replica-well"; readonly replica: string }
+  /** A call has blocked the primary's process. This replica now asks for a lease that lets such a call finish. */
+  | { readonly event: "lease-lengthened"; readonly blockedMs: number; readonly leaseMs: number }
   /** A message was refused, or its handler threw. `letter` is the number under which the partition keeps it. */
   | {
       readonly event: "dead-letter"

@@ -357,7 +357,7 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
 
 // Message texts of the `OutcomeUnknown` errors that the primary-backup client raises.
 const NO_RECORD_OF_COMMAND_MESSAGE =
-  "The primary that the command was sent to was replaced, and the new primary has no record of the command. If this recurs for one command, that command may compute for longer than `leaseMs`."
+  "The primary that the command was sent to was replaced, and the new primary has no record of the command. A command that computes for longer than `leaseMs` causes this for its first few attempts."
 const OUTCOME_UNKNOWN_ADVICE =
   "The command may or may not take effect. Call client.retry(error) to get the result. If the primary has no record of the command, the retry executes the command again. External side effects may then happen twice, with the same `context.id`."
 const SUPERSEDED_BY_NEWER_RETRY_MESSAGE =

@@ -4,6 +4,7 @@ import type { PaceMonitor } from "../../replica/pace-monitor.ts"
 import type { ReplicaStore } from "./store.ts"
 import type { PeerCapabilities } from "./peer-capabilities.ts"
 import type { PrimaryBackupRules } from "./rules.ts"
+import type { StallHistory } from "./stall-history.ts"
 import type { TermTracker } from "./term-tracker.ts"
 import type { Incarnation } from "./term-entry.ts"
 
@@ -17,6 +18,7 @@ export interface ReplicaState {
   readonly store: ReplicaStore
   readonly capabilities: PeerCapabilities
   readonly pace: PaceMonitor
+  readonly stalls: StallHistory
   /** Whether the process is shutting down. */
   isLeaving: boolean
   /** The monotonic clock reading, in milliseconds, for the input that the replica is currently processing. */

@@ -141,6 +141,11 @@ export class TermTracker {
     return this.#roster
   }
 
+  /** The lease that the primary has declared last. Long calls make it longer than the configured one. */
+  get leaseMs(): number {
+    return Number(this.#leaseNs / 1_000_000n)
+  }
+
   /** Whether all in-sync replicas stand for election, and none of them holds all committed records. */
   get lacksEligibleCandidate(): boolean {
     const { inSync, committed } = this.#current

@@ -266,6 +266,7 @@ export const INITIAL_HOST_EVENT_COUNTS: Readonly<
   "outdated-replica": 0,
   "replica-slow": 0,
   "replica-well": 0,
+  "lease-lengthened": 0,
   "dead-letter": 0,
   "channel-stalled": 0,
   "channel-resumed": 0,
