@@ -119,7 +119,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
     name: "empty-owners-recover",
     bug: "owners with empty folders recover from each other",
     file: "replication/src/modes/leaderless/recovery.ts",
-    find: "state.options.diskLoss !== undefined",
+    find: "state.diskLoss !== undefined",
     replace: "false",
     seed: 1,
     seedsMax: 100,

@@ -1,5 +1,14 @@
 // Inputs and outputs for the journal, an append-only file on the replica's own disk.
 
+/** The options of the modes whose replicas can start while the log is unavailable. */
+export interface UncomparedDiskOptions {
+  /**
+   * If true, the log has not yet shown whether the replica has used a later disk, and `DiskCompared` will follow. The
+   * replica serves meanwhile, but no peer may take it for proof that a write does not exist.
+   */
+  readonly isDiskUncompared?: boolean
+}
+
 export type JournalInput =
   /** All journal writes up to and including number `write` are on disk. */
   | { readonly _tag: "Journaled"; readonly write: number }
@@ -9,6 +18,11 @@ export type JournalInput =
   | { readonly _tag: "JournalFailed"; readonly error: string }
   /** The disk accepts writes again. */
   | { readonly _tag: "JournalResumed" }
+  /**
+   * The log has answered after a start with `isDiskUncompared`. A replica whose disk is outdated keeps its records,
+   * and recovers as after a start with `diskLoss: "outdated"`.
+   */
+  | { readonly _tag: "DiskCompared"; readonly isOutdated: boolean }
 
 export type JournalOutput =
   /**

@@ -73,7 +73,8 @@ export function handleCompareDigestsRequest(
   to: ReplicaId,
   { token, digests }: LeaderlessPeerMessage<"Compare">,
 ): void {
-  const { store, epoch, isReady, isFilled } = state
+  const { store, epoch, isFilled } = state
+  const isReady = state.isReady && !state.isDiskUncompared
   const theirs = new Map(digests)
   const ranges = [...store.tree.ranges()].flatMap(([range, sum]) => (theirs.get(range) === sum ? [] : range))
   state.sendToPeer(to, { _tag: "Compared", token, epoch, isReady, isFilled, ranges })

@@ -67,13 +67,16 @@ export class ReplicaRecovery {
       this.#waitReason = `this replica's disk may have lost acknowledged writes. The replica is waiting to recover the data from ${awaited.join(", ")}`
       return
     }
-    if (state.options.diskLoss !== undefined && !this.#hasIntactPeers) {
+    if (state.diskLoss !== undefined && !this.#hasIntactPeers) {
       this.#waitReason =
         "this replica's data directory lacks acknowledged writes, and the other owners of some of its actors may lack them too"
       return
     }
     this.#isSyncing = true
+    const { diskLoss } = state
     state.store.whenSynced(() => {
+      this.#isSyncing = false
+      if (state.diskLoss !== diskLoss) return // the disk has turned out to be outdated meanwhile
       invariant(!state.isReady, "a replica that lost its disk must finish recovery before reporting ready")
       state.isLost = false
       state.isReady = true
@@ -111,8 +114,8 @@ export class ReplicaRecovery {
    */
   get #hasIntactPeers(): boolean {
     const [state, ready] = [this.#state, this.#ready]
-    const { placement, replica, options, rules } = state
-    const tolerated = options.diskLoss === "outdated" ? 0 : Math.max(0, rules.w - 2)
+    const { placement, replica, diskLoss, rules } = state
+    const tolerated = diskLoss === "outdated" ? 0 : Math.max(0, rules.w - 2)
     return ALL_RANGES.filter((range) => state.owns(range)).every((range) => {
       const others = placement.ring.route(range).owners.filter((owner) => owner !== replica)
       if (others.filter((owner) => !ready.has(owner)).length > tolerated) return false

@@ -1,6 +1,6 @@
 import type { ReplicaId, Roster } from "@lockstep/core"
-import type { ReplicaOptions } from "../../protocol/mode.ts"
 import type { ReplicaRole } from "../../protocol/status.ts"
+import type { MultiMasterReplicaOptions } from "./options.ts"
 import type { ReplicaStore } from "./store.ts"
 import { type PeerTracker, PEER_TIMEOUT_MS } from "./peer-tracker.ts"
 
@@ -23,22 +23,24 @@ export class ReplicaReadinessTracker {
   journalError: string | undefined
   /** Time at which shutdown was requested. */
   leavingSinceMs: number | undefined
-  readonly #options: ReplicaOptions
+  readonly #options: MultiMasterReplicaOptions
   readonly #peers: PeerTracker
   readonly #store: ReplicaStore
   #role: ReplicaRole = "unlisted"
   #isRecovered: boolean
   #needsIntactPeer: boolean
+  #isDiskUncompared: boolean
   #hasCaughtUp: boolean
   #startedAtMs: number | undefined
 
-  constructor(options: ReplicaOptions, peers: PeerTracker, store: ReplicaStore) {
+  constructor(options: MultiMasterReplicaOptions, peers: PeerTracker, store: ReplicaStore) {
     const { disk = "intact", roster } = options
     this.#options = options
     this.#peers = peers
     this.#store = store
     this.#isRecovered = disk === "intact" || (disk === "first-start" && roster.epoch === 1)
     this.#needsIntactPeer = options.diskLoss !== undefined
+    this.#isDiskUncompared = options.isDiskUncompared === true
     this.#hasCaughtUp = peers.members.length === 0
     this.updateRoster(roster)
   }
@@ -48,8 +50,8 @@ export class ReplicaReadinessTracker {
   }
 
   /** While this is true, the replica confirms no peer's process, so that no peer recovers from its disk. */
-  get needsIntactPeer(): boolean {
-    return this.#needsIntactPeer
+  get isDiskDoubtful(): boolean {
+    return this.#needsIntactPeer || this.#isDiskUncompared
   }
 
   get isRecovered(): boolean {
@@ -88,6 +90,14 @@ export class ReplicaReadinessTracker {
     const { replica } = this.#options
     this.#role = voters.includes(replica) ? "voter" : standbys.includes(replica) ? "standby" : "unlisted"
     if (this.#role !== "voter") this.#isRecovered = false
+  }
+
+  /** Takes the log's late verdict on the disk. An outdated replica stops serving until it has recovered. */
+  diskCompared({ isOutdated }: { readonly isOutdated: boolean }): void {
+    this.#isDiskUncompared = false
+    if (!isOutdated) return
+    this.#needsIntactPeer = true
+    this.#isRecovered = false
   }
 
   update(nowMs: number): void {
