@@ -2,7 +2,7 @@ import { existsSync, readdirSync, renameSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { type Connection, recordReplicaStart } from "@lockstep/nats"
-import type { ReplicaOptions } from "@lockstep/replication"
+import type { ReplicaInput, ReplicaOptions } from "@lockstep/replication"
 import { DiskGeneration } from "./disk-generation.ts"
 import { hasJournal } from "./journal.ts"
 import { fsyncPath } from "./synced.ts"
@@ -23,6 +23,9 @@ const ABSENT = "-absent"
 const OUTDATED = "-outdated"
 /** A replica starts without the log after this time, and compares its disk's generation when the log answers. */
 const LOG_WAIT_MS = 1000
+
+type DiskCondition = Pick<ReplicaOptions, "disk" | "acceptsDataLoss" | "diskLoss">
+type DiskVerdict = ReplicaInput & { readonly _tag: "DiskCompared" }
 
 interface Disk extends ReplicaLocation {
   readonly logId: string
@@ -56,7 +59,10 @@ export class DiskLossMarker {
   #isFirstStart = false
   #hasJournal = false
   readonly #generation: DiskGeneration
-  #lateFailure: Promise<string | undefined> = Promise.resolve(undefined)
+  /** The search for a later directory, if the replica has started before its end. */
+  #search: Promise<number | undefined> | undefined
+  /** True until the result of that search is recorded. */
+  #isUncompared = false
 
   private constructor(connection: Connection, disk: Disk) {
     const { dataDir } = disk
@@ -93,19 +99,31 @@ export class DiskLossMarker {
 
   async #compareGeneration(): Promise<void> {
     const search = this.#generation.findLater()
-    const later = await Promise.race([search, sleep(LOG_WAIT_MS, undefined, { ref: false })])
-    if (later === undefined) {
-      const failure = `${OUTDATED_DISK}. Restart the replica, so that it recovers them`
-      this.#lateFailure = search.then((found) => (found === undefined ? undefined : failure))
-      return
-    }
+    const later = await Promise.race([search, sleep(LOG_WAIT_MS, "silent" as const, { ref: false })])
+    if (later !== "silent") return this.#record(later)
+    this.#isUncompared = true
+    this.#search = search
+  }
+
+  /** Records the generation of a later directory, if there is one. */
+  #record(later: number | undefined): void {
+    this.#isUncompared = false
+    if (later === undefined) return
     if (!this.#is(ABSENT)) this.#set(`lost-${this.#lossId ?? this.#disk.lossId}${OUTDATED}`)
     this.#generation.set(later, { isPending: true })
   }
 
-  /** Resolves with an error message if the log was unavailable at the start, and later shows this disk to be outdated. */
-  get lateFailure(): Promise<string | undefined> {
-    return this.#lateFailure
+  /**
+   * Completes the comparison of a replica that has started without the log. Once the log answers, this records the
+   * verdict and passes it to `onVerdict` in the same turn, unless `isRunning` returns false. Rejects on a disk error.
+   */
+  async awaitVerdict(isRunning: () => boolean, onVerdict: (input: DiskVerdict) => void): Promise<void> {
+    if (!this.#isUncompared) return
+    const later = await this.#search
+    if (!isRunning()) return
+    this.#record(later)
+    const isOutdated = later !== undefined && this.#is(OUTDATED) && !this.acceptsDataLoss
+    onVerdict({ _tag: "DiskCompared", isOutdated })
   }
 
   /**
@@ -114,12 +132,9 @@ export class DiskLossMarker {
    */
   async claim(): Promise<void> {
     if (this.isLost || !this.#generation.isPending) return
-    const unavailable = sleep(LOG_WAIT_MS, "the log must record this disk first, and is unavailable", {
-      ref: false,
-    })
-    const failure = await Promise.race([this.#lateFailure, unavailable])
-    if (failure !== undefined) throw new Error(failure)
-    await this.#generation.claim()
+    if (this.#isUncompared) await Promise.race([this.#search, sleep(LOG_WAIT_MS, undefined, { ref: false })])
+    if (this.#isUncompared) throw new Error("the log must record this disk first, and is unavailable")
+    if (!this.isLost) await this.#generation.claim()
   }
 
   get isLost(): boolean {
@@ -169,11 +184,15 @@ export class DiskLossMarker {
   begin(found: {
     readonly journalFirst: number | undefined
     readonly hasCheckpoint: boolean
-  }): Pick<ReplicaOptions, "disk" | "acceptsDataLoss" | "diskLoss"> {
+  }): DiskCondition & { readonly isDiskUncompared: boolean } {
     const { journalFirst, hasCheckpoint } = found
     this.#hasJournal = journalFirst !== undefined
     if (journalFirst === undefined ? this.#state === "intact" : journalFirst > 1 && !hasCheckpoint)
       this.markLost()
+    return { ...this.#condition, isDiskUncompared: this.#isUncompared }
+  }
+
+  get #condition(): DiskCondition {
     const { acceptsDataLoss } = this
     if (!this.isLost) return { disk: this.#isFirstStart ? "first-start" : "intact" }
     if (acceptsDataLoss) return { disk: "lost", acceptsDataLoss }

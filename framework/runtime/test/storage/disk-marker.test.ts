@@ -103,7 +103,7 @@ it("finds a disk outdated only once another folder has claimed the replica", asy
   expect([(await start()).disk, (await start({ dataDir: temporary })).disk]).toEqual(["intact", "lost"])
 })
 
-it("starts on an outdated disk while the log is silent, and fails once it answers", async () => {
+it("starts on an outdated disk while the log is silent, and marks the disk once it answers", async () => {
   const { start, temporary } = await replica()
   await start()
   const { marker } = await start({ dataDir: temporary })
@@ -113,8 +113,14 @@ it("starts on an outdated disk while the log is silent, and fails once it answer
   // The server may still answer until the signal has arrived.
   await expect.poll(() => String(execFileSync("ps", ["-o", "stat=", "-p", `${server.pid}`]))).toContain("T")
   const returned = await start().finally(() => process.kill(server.pid, "SIGCONT"))
-  expect(returned.disk).toBe("intact")
-  expect(await returned.marker.lateFailure).toContain("may have acknowledged writes from another one")
+  expect(returned).toMatchObject({ disk: "intact", isDiskUncompared: true })
+  const verdicts: Array<unknown> = []
+  await returned.marker.awaitVerdict(
+    () => true,
+    (verdict) => verdicts.push(verdict),
+  )
+  expect(verdicts).toEqual([{ _tag: "DiskCompared", isOutdated: true }])
+  expect(await start()).toMatchObject({ disk: "lost", diskLoss: "outdated", isDiskUncompared: false })
 })
 
 it("counts every restart without a folder as a loss", async () => {
