@@ -218,6 +218,13 @@ export { bucketOfRow, decodeBucket, encodeBucket } from "./storage/bucket.ts"
 export { mergeCheckpointDeltas } from "./storage/checkpoint-deltas.ts"
 export { type Coding, erasureCoded } from "./storage/erasure-coded.ts"
 export { InMemoryStaging } from "./storage/in-memory-staging.ts"
+export {
+  NEWEST_CHECKPOINT,
+  type RepairableCheckpoints,
+  Scrubber,
+  type ScrubberOutput,
+} from "./storage/scrubber.ts"
+export { StoreDamaged } from "./storage/store-damaged.ts"
 export { type CheckpointTransferSource, transferRepliesTo } from "./storage/transfer-replies.ts"
 export { PartAssembler } from "./wire/part-assembler.ts"
 export {

@@ -176,8 +176,12 @@ export type CheckpointOutput =
     }
   /** Send a transfer request to a peer, which serves it from its disk. */
   | { readonly _tag: "Request"; readonly to: ReplicaId; readonly request: TransferRequest }
-  /** Store this bucket of a peer's checkpoint until all buckets have arrived. */
-  | { readonly _tag: "Stage"; readonly bucket: StagedBucket }
+  /**
+   * Store this bucket of a peer's checkpoint until all buckets have arrived. `supersedes` says that the peers hold
+   * everything in the replica's own state. If the disk has no room for both, the shell may then discard that state,
+   * and start a new protocol instance.
+   */
+  | { readonly _tag: "Stage"; readonly bucket: StagedBucket; readonly supersedes?: boolean }
   /**
    * Replace the replica's stored state with this fully downloaded checkpoint, and start a new protocol
    * instance from the checkpoint. The instance that emitted this output handles no further inputs.

@@ -11,6 +11,7 @@ import {
 import type { PartitionAddress } from "../outbox/address.ts"
 import type { TransactionalOutbox } from "../outbox/outbox.ts"
 import type { HaltReport } from "./halt.ts"
+import type { StagedBucket } from "./checkpoint.ts"
 import type { StoredActors } from "./inspection.ts"
 import type { TermStatus } from "./term.ts"
 import type { QuorumStatus } from "./quorum.ts"
@@ -159,6 +160,11 @@ export interface ReplicaStatus extends CommonReplicaStatus, LogStatus, Checkpoin
   readonly stored?: () => StoredActors
   /** @internal Like `stored`, but with the journal's uncommitted records. Defined in modes that have such records. */
   readonly journaled?: () => StoredActors
+  /**
+   * @internal Computes what this replica should have stored of a bucket. Returns undefined unless `seq` is the last
+   * checkpoint that it has taken. Defined if checkpoints are erasure-coded.
+   */
+  readonly storedShard?: ((seq: number, index: number) => StagedBucket | undefined) | undefined
 }
 
 /** @internal A replica's outbox, for reading between two steps. */

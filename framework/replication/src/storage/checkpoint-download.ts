@@ -30,6 +30,8 @@ export class CheckpointDownload {
   readonly #seq: number
   readonly #staged: Set<Digest>
   readonly #read: (header: Uint8Array) => { readonly position: number; readonly root: Digest }
+  readonly #isSupersededBy: ((header: Uint8Array) => boolean) | undefined
+  #supersedes = false
   #header: Uint8Array | undefined
   #buckets = new Map<number, Digest>()
   readonly #missing = new Map<number, PartAssembler | undefined>()
@@ -46,6 +48,8 @@ export class CheckpointDownload {
        * header is invalid.
        */
       readonly read: (header: Uint8Array) => { readonly position: number; readonly root: Digest }
+      /** Whether the checkpoint with this header holds everything that the replica has. Default: it may not. */
+      readonly isSupersededBy?: (header: Uint8Array) => boolean
       readonly nowMs: number
     },
   ) {
@@ -53,6 +57,7 @@ export class CheckpointDownload {
     this.#seq = options.seq
     this.#staged = new Set(options.staged)
     this.#read = options.read
+    this.#isSupersededBy = options.isSupersededBy
     this.#progressAtMs = options.nowMs
   }
 
@@ -99,6 +104,7 @@ export class CheckpointDownload {
         "the checksums of the downloaded checkpoint's parts do not match the overall checksum in the checkpoint header",
       )
     this.#header = header
+    this.#supersedes = this.#isSupersededBy?.(header) === true
     this.#buckets = new Map([...buckets.entries()].filter(([, bucket]) => bucket !== EMPTY_BUCKET))
     for (const [index, bucket] of this.#buckets)
       if (!this.#staged.has(bucket)) this.#missing.set(index, undefined)
@@ -120,7 +126,7 @@ export class CheckpointDownload {
       throw new Malformed("a downloaded part (bucket) of the checkpoint does not match its checksum")
     this.#missing.delete(index)
     const bucket: StagedBucket = { digest: wanted, rows }
-    return [{ _tag: "Stage", bucket }]
+    return [{ _tag: "Stage", bucket, supersedes: this.#supersedes }]
   }
 
   #requestPieces(): ReadonlyArray<ReplicaOutput> {

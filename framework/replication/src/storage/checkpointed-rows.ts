@@ -31,6 +31,7 @@ import { SPLIT_ROW_ID } from "../split/state.ts"
 import { parseActorRow, damagedRowError, isActorRowId, isPageRowId, parseSessionRowId } from "./row.ts"
 import { DirtyRows, unlessDeleted } from "./dirty-rows.ts"
 import { IncrementalCheckpoint } from "./incremental-checkpoint.ts"
+import { StoreDamaged } from "./store-damaged.ts"
 
 /**
  * A checkpoint is due once the shared log has grown by this many entries since the last checkpoint. Replicas
@@ -382,9 +383,12 @@ export class CheckpointedRows {
   }
 
   /**
-   * Call once per tick. If writing a checkpoint to disk times out, requests a new checkpoint.
+   * Call once per tick. If writing a checkpoint to disk times out, requests a new checkpoint. Throws StoreDamaged if
+   * the store is beyond repair.
    */
   tick(): void {
+    const damage = this.#options.storeDamage?.()
+    if (damage !== undefined) throw new StoreDamaged(damage)
     if (this.#partial !== undefined || !this.#isPersisting || ++this.#waited < PERSIST_TIMEOUT_TICKS) return
     this.#isPersisting = false
     this.wantsCheckpoint = true

@@ -1,4 +1,4 @@
-import type { Digest } from "@lockstep/core"
+import { type Digest, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
 import { encodeBucket } from "./bucket.ts"
 import type { TransferReply, TransferRequest } from "../protocol/checkpoint.ts"
 
@@ -30,18 +30,28 @@ export interface CheckpointTransferSource {
   bucket(seq: number, index: number): ReadonlyMap<string, Uint8Array>
 }
 
-/** Generates the reply messages for a peer's transfer request. */
+/**
+ * Generates the reply messages for a peer's transfer request. Leaves out the buckets that `mayServe` rejects, and then
+ * also the closing `Paused`. The peer thus asks again only after its timeout, which leaves time for a repair.
+ */
 export function* transferRepliesTo(
   library: CheckpointTransferSource,
   request: TransferRequest,
+  mayServe: (index: number, rows: ReadonlyMap<string, Uint8Array>) => boolean = () => true,
 ): Generator<TransferReply> {
   const { seq } = request
   const manifest = library.manifest(seq)
   if (manifest === undefined) return yield { _tag: "Gone", seq }
   if (request._tag === "Manifest") return yield { _tag: "Manifest", ...manifest }
-  let sent = 0
+  let [sent, isComplete] = [0, true]
   for (const { index, part: first } of request.wanted.slice(0, BUCKETS_PER_REQUEST_MAX)) {
-    const bytes = encodeBucket(library.bucket(seq, index))
+    if (index >= STATE_TREE_BUCKET_COUNT) break
+    const rows = library.bucket(seq, index)
+    if (!mayServe(index, rows)) {
+      isComplete = false
+      continue
+    }
+    const bytes = encodeBucket(rows)
     const parts = Math.max(1, Math.ceil(bytes.length / TRANSFER_CHUNK_BYTES_MAX))
     if (first >= parts) break // a correct peer never requests this
     for (let part = first; part < parts && sent < TRANSFER_REPLY_BYTES_MAX; part++) {
@@ -51,5 +61,5 @@ export function* transferRepliesTo(
     }
     if (sent >= TRANSFER_REPLY_BYTES_MAX) break
   }
-  yield { _tag: "Paused", seq }
+  if (isComplete) yield { _tag: "Paused", seq }
 }

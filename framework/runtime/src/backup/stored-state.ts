@@ -94,6 +94,7 @@ class StoredPartition {
     const mode = [...definitions.values()][0]?.mode as ReplicationMode // a host rejects any other mode
     const folder = { dataDir, place, mode }
     const { logId, kept, changes } = withStore(folder, (store) => {
+      store.finishInstallation()
       const headers = store.headers()
       const newest = headers.at(-1)
       const journal = readJournal(dataDir, { ...place, logId: newest?.log })

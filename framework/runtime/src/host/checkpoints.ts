@@ -1,3 +1,4 @@
+import type { Partition, ReplicaId } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
 import {
   type Checkpoint,
@@ -6,23 +7,40 @@ import {
   type ReplicaInput,
   type ReplicationMode,
   InMemoryStaging,
-  type StagedBucket,
+  NEWEST_CHECKPOINT,
+  type ReplicaOutput,
+  type ReplicaStatus,
+  Scrubber,
+  type ScrubberOutput,
+  type TransferReply,
+  type TransferRequest,
   type StagedCheckpoint,
   type ReplicaOptions,
   type StateMachineReplicaOptions,
 } from "@lockstep/replication"
 import type { HostEvent } from "../reports/host-event.ts"
 import { CheckpointPersister } from "../storage/checkpoint-persister.ts"
+import { isSqliteError } from "../storage/sqlite.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import { CheckpointTransfers } from "../transport/transfers.ts"
+import { SCRUB_BYTES_PER_SECOND, SCRUB_REST_MS } from "./scrubbing.ts"
+
+/** The scrubbers of a process share one rate. */
+const scrubbers = new Set<Scrubber>()
+
+interface CheckpointListener {
+  readonly onInput: (input: ReplicaInput) => void
+  readonly onEvent: (event: HostEvent) => void
+  readonly status: () => ReplicaStatus | undefined
+}
 
 /** The options that tell a new instance of the replica protocol which stored checkpoint to start from. */
 type RestoreOptions = Pick<StateMachineReplicaOptions, "restore" | "shardOf" | "shardHeaders">
 
 /**
  * Manages the checkpoints of one replica. Writes the replica's own checkpoints to disk if the replica has a
- * `dataDir`. Also fetches checkpoints from peers and installs them.
+ * `dataDir`. Also fetches checkpoints from peers and installs them, and scrubs the stored ones.
  */
 export class ReplicaCheckpoints {
   readonly #persister: CheckpointPersister | undefined
@@ -37,29 +55,89 @@ export class ReplicaCheckpoints {
    */
   readonly #stage = new InMemoryStaging()
   readonly #transfers: CheckpointTransfers
+  readonly #scrubber: Scrubber | undefined
+  readonly #partition: Partition
+  readonly #listener: CheckpointListener
 
   constructor(
     connection: Connection,
     of: ReplicaLocation & {
       readonly logId: string
       readonly storage: ReplicationMode["storage"]
+      readonly restore: ReplicationMode["restore"]
       readonly dataDir: string | undefined
       readonly times: ReplicaTimings | undefined
     },
-    listener: {
-      readonly onInput: (input: ReplicaInput) => void
-      readonly onEvent: (event: HostEvent) => void
-    },
+    listener: CheckpointListener,
   ) {
-    const { onInput, onEvent } = listener
+    const { onInput, onEvent, status } = (this.#listener = listener)
+    this.#partition = of.partition
     if (of.dataDir !== undefined)
       this.#persister = new CheckpointPersister(of.dataDir, of, onEvent, (seq, fetched) =>
         onInput({ _tag: "Persisted", seq, fetched }),
       )
     this.#fullCopyPersister = of.storage === "shards" ? undefined : this.#persister
-    this.#transfers = new CheckpointTransfers(connection, of, this.#persister, (from, answer) =>
-      onInput({ _tag: "Answer", from, answer }),
+    const [persister, rules] = [this.#persister, of.restore]
+    if (persister !== undefined) {
+      const scrubber = (this.#scrubber = new Scrubber({
+        replica: of.replica,
+        store: persister.repairable,
+        status,
+        rootOf: rules && ((header) => rules.read(header).root),
+        bytesPerSecond: () => SCRUB_BYTES_PER_SECOND / Math.max(1, scrubbers.size),
+        restMs: SCRUB_REST_MS,
+      }))
+      scrubbers.add(scrubber)
+      persister.onRuined = (detail) => scrubber.noteRuin(detail)
+    }
+    const read = (peer: string, request: TransferRequest): Iterable<TransferReply> =>
+      persister?.read(peer, request, () => this.#scrubber?.serve(request) ?? []) ?? []
+    this.#transfers = new CheckpointTransfers(connection, of, { read }, (from, answer) =>
+      this.#receive(from, answer),
     )
+  }
+
+  #receive(from: ReplicaId, answer: TransferReply): void {
+    if ("seq" in answer && answer.seq === NEWEST_CHECKPOINT)
+      this.#scrub((scrubber) => scrubber.handleReply(from, answer))
+    else this.#listener.onInput({ _tag: "Answer", from, answer })
+  }
+
+  tick(nowMs: number): void {
+    this.#scrub((scrubber) => scrubber.tick(nowMs))
+  }
+
+  #scrub(step: (scrubber: Scrubber) => ReadonlyArray<ScrubberOutput>): void {
+    if (this.#scrubber === undefined) return
+    try {
+      for (const output of step(this.#scrubber)) this.#carryOut(output)
+    } catch (cause) {
+      if (!isSqliteError(cause)) throw cause
+      const error = `cannot verify ${this.#persister?.file}: ${cause.message}`
+      this.#listener.onEvent({ event: "checkpoint-failed", partition: this.#partition, error })
+      this.#scrubber.reset()
+    }
+  }
+
+  #carryOut(output: ScrubberOutput): void {
+    const [{ onInput, onEvent }, partition, file = ""] = [
+      this.#listener,
+      this.#partition,
+      this.#persister?.file,
+    ]
+    switch (output._tag) {
+      case "Request":
+        return this.#transfers.ask(output.to, output.request)
+      case "Checkpoint":
+        return onInput({ _tag: "Checkpoint", reason: "backup" })
+      case "Damaged": {
+        const found = output.detail.startsWith(file) ? output.detail : `${file} is damaged: ${output.detail}`
+        const error = `${found}. The replica repairs that once a peer with an intact copy runs. Check the disk`
+        return onEvent({ event: "checkpoint-damaged", partition, error })
+      }
+      case "Repaired":
+        return
+    }
   }
 
   /** Size of the checkpoint files in bytes. Undefined without a `dataDir`. */
@@ -81,8 +159,12 @@ export class ReplicaCheckpoints {
    * Returns the storage-related options that every new instance of the replica protocol needs, whether or not
    * that instance starts from a checkpoint.
    */
-  protocolOptions(): Pick<ReplicaOptions, "shelf" | "staged" | "probation"> {
-    return { ...this.#fullCopyPersister?.protocolOptions(), ...this.#persister?.probationOptions() }
+  protocolOptions(): Pick<ReplicaOptions, "shelf" | "staged" | "probation" | "storeDamage"> {
+    return {
+      storeDamage: () => this.#scrubber?.fatalDamage,
+      ...this.#fullCopyPersister?.protocolOptions(),
+      ...this.#persister?.probationOptions(),
+    }
   }
 
   /**
@@ -90,6 +172,7 @@ export class ReplicaCheckpoints {
    * no intact checkpoint.
    */
   restore<Protocol>(make: (beginning: RestoreOptions) => Protocol): Protocol | undefined {
+    this.#scrubber?.reset()
     return this.#persister?.restore((kept) =>
       make(
         this.#fullCopyPersister === undefined
@@ -121,9 +204,12 @@ export class ReplicaCheckpoints {
     this.#transfers.ask(...request)
   }
 
-  stage(bucket: StagedBucket): void {
+  /** Returns `"emptied"` if the replica's own checkpoints are gone, so that its protocol must start again. */
+  stage({ bucket, supersedes }: ReplicaOutput & { readonly _tag: "Stage" }): "staged" | "emptied" {
     if (this.#fullCopyPersister === undefined) this.#stage.add(bucket)
-    else this.#fullCopyPersister.stage(bucket)
+    const result = this.#fullCopyPersister?.stage(bucket, { supersedes }) ?? "staged"
+    if (result === "emptied") this.#scrubber?.reset()
+    return result
   }
 
   /**
@@ -144,6 +230,7 @@ export class ReplicaCheckpoints {
         isWhole: true,
         begun: make({ header: checkpoint.header, rows: this.#stage.take(checkpoint) }, true),
       }
+    this.#scrubber?.reset()
     const isWhole = this.#fullCopyPersister.holds(checkpoint)
     if (isWhole) this.#fullCopyPersister.install(checkpoint)
     return { isWhole, begun: this.#fullCopyPersister.restore((restore) => make(restore, isWhole)) }
@@ -155,11 +242,12 @@ export class ReplicaCheckpoints {
   }
 
   /**
-   * Copies the stored checkpoints to a separate file and clears the store. Returns that file's path, if one
-   * was written.
+   * Moves the stored checkpoints to a separate file, and starts an empty store. Returns that file's path, unless it
+   * is damaged.
    */
-  putAside(seq: number): string | undefined {
-    return this.#persister?.putAside(seq)
+  putAside(seq: number, state: "diverged" | "damaged"): string | undefined {
+    this.#scrubber?.reset()
+    return this.#persister?.putAside(seq, state)
   }
 
   /** Copies the stored checkpoints to a file whose name adds `ending`. Throws on a disk error. */
@@ -170,6 +258,7 @@ export class ReplicaCheckpoints {
   /** Stops serving and fetching checkpoints. */
   stopTransfers(): void {
     this.#transfers.close()
+    if (this.#scrubber !== undefined) scrubbers.delete(this.#scrubber)
   }
 
   close(): void {

@@ -1,6 +1,8 @@
 import { join } from "node:path"
-import { type Digest, Malformed, type Partition, ROSTER_REPLICAS_MAX } from "@lockstep/core"
+import { type Digest, type Partition, ROSTER_REPLICAS_MAX, unlessMalformed } from "@lockstep/core"
 import {
+  NEWEST_CHECKPOINT,
+  type RepairableCheckpoints,
   transferRepliesTo,
   type Checkpoint,
   type CheckpointChanges,
@@ -10,13 +12,18 @@ import {
   type CheckpointTransferSource,
   type StagedBucket,
   type StagedCheckpoint,
+  StoreDamaged,
   mergeCheckpointDeltas,
   type TransferReply,
   type TransferRequest,
 } from "@lockstep/replication"
 import type { HostEvent } from "../reports/host-event.ts"
 import { scheduleNextSlice, TimeSlicer } from "../timing/time-slicer.ts"
-import { CheckpointStore, type HeaderRow } from "./store.ts"
+import { reclaimSpace } from "./space-reclaimer.ts"
+import { isSqliteError } from "./sqlite.ts"
+import { CheckpointStore } from "./store.ts"
+import type { HeaderRow } from "./stored-checkpoints.ts"
+import { deleteDamagedCopiesOf, roomFor } from "./volume.ts"
 import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import { ProbationMarker } from "./probation-marker.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
@@ -28,6 +35,10 @@ import type { WalFlush } from "./wal-flush.ts"
 const PINNED_MS = 30_000
 /** A failed write is repeated after this time, because an idle partition takes no further checkpoint. */
 const RETRY_MS = 2000
+/** The store looks for unused space this long after it has changed. */
+const RECLAIM_AFTER_MS = 1000
+/** A download that has staged nothing for this long counts as abandoned, once the replica has written a checkpoint. */
+const STAGED_MS_MAX = 60_000
 
 /**
  * Writes while memory is low. Only a written checkpoint frees memory, so callers wait for it. All partitions share
@@ -46,6 +57,8 @@ type PersistedListener = (seq: number, fetched: number | undefined) => void
  * checkpoints to peers.
  */
 export class CheckpointPersister {
+  /** Called if a write fails because the file is damaged. */
+  onRuined: (detail: string) => void = () => undefined
   readonly #store: CheckpointStore
   readonly #probationMarker: ProbationMarker
   readonly #partition: Partition
@@ -65,6 +78,13 @@ export class CheckpointPersister {
   #isScheduled = false
   #retry: NodeJS.Timeout | undefined
   #isErasing = false
+  /** The remaining steps of returning unused space. They yield to any other use of the store. */
+  #reclaiming: ReturnType<typeof reclaimSpace> | undefined
+  #rewriting: Promise<void> | undefined
+  #reclaimTimer: NodeJS.Timeout | undefined
+  /** The size of the last checkpoint, if it was written since the store last looked for unused space. */
+  #lastWriteBytes = 0
+  #stagedAtMs = performance.now()
   /**
    * For each peer that is downloading a checkpoint: the position of that checkpoint, and the time until which
    * the checkpoint must not be deleted.
@@ -101,8 +121,7 @@ export class CheckpointPersister {
    * and need not be fetched from peers. Each iteration of `staged` queries the disk again.
    */
   protocolOptions(): { readonly shelf: CheckpointReader; readonly staged: Iterable<Digest> } {
-    const store = this.#store
-    return { shelf: store, staged: { [Symbol.iterator]: () => store.held().values() } }
+    return { shelf: this.#store, staged: { [Symbol.iterator]: () => this.#held().values() } }
   }
 
   /**
@@ -132,19 +151,18 @@ export class CheckpointPersister {
       const { aside: file } = this.#store
       if (file !== undefined) this.#onEvent({ event: "put-aside", partition: this.#partition, file })
       if (checkpoint === undefined) return undefined
+      this.#reclaimSoon()
       return make(checkpoint)
     } catch (cause) {
-      const isDamaged =
-        cause instanceof Malformed || (isSqliteError(cause) && CORRUPTION_CODES.has(cause.errcode))
-      if (!isDamaged) {
+      const damage = this.#store.asDamage(cause)
+      if (damage === undefined) {
         if (!isSqliteError(cause)) throw cause
         throw new Error(
-          `Cannot read this replica's checkpoint (${cause.message}). Nothing was changed. Check whether the disk that holds dataDir is full or another process has the file open, then restart the replica.`,
+          `Cannot read this replica's checkpoint ${this.#store.file} (${cause.message}). Nothing was changed. Check whether the disk that holds dataDir is full or another process has the file open, then restart the replica.`,
           { cause },
         )
       }
-      this.#onEvent({ event: "checkpoint-damaged", partition: this.#partition, error: cause.message })
-      this.#recreate()
+      this.#replaceDamaged(damage)
       return undefined
     }
   }
@@ -163,6 +181,7 @@ export class CheckpointPersister {
    * f+1 replicas hold the checkpoint at `below`.
    */
   release(below: number): void {
+    if (below !== this.#floor) this.#reclaimSoon()
     this.#floor = below
   }
 
@@ -171,20 +190,69 @@ export class CheckpointPersister {
    * checkpoints wait in memory meanwhile.
    */
   async eraseBefore(seq: number): Promise<void> {
-    while (this.#writing !== undefined) this.#write() // finish the open transaction first
+    await this.#rewriting
+    await this.#withoutWrites(() => this.#store.eraseBefore(seq))
+  }
+
+  async #withoutWrites(work: () => Promise<void>): Promise<void> {
+    this.#endTransaction()
     this.#isErasing = true
     try {
-      await this.#store.eraseBefore(seq)
+      await work()
     } finally {
       this.#isErasing = false
       if (this.#pendingChanges !== undefined) this.#scheduleWrite()
     }
   }
 
-  /** Stores one bucket of a checkpoint that is being fetched from a peer. */
-  stage(bucket: StagedBucket): void {
-    while (this.#writing !== undefined) this.#write() // finish the open transaction first
-    this.#store.stage(bucket)
+  /**
+   * Stores one bucket of a checkpoint that is being fetched from a peer. On a full volume, first deletes the damaged
+   * databases that were put aside, and then the replica's own checkpoints if the fetched one `supersedes` them. Returns
+   * `"emptied"` if the own checkpoints are gone. Throws on a disk error.
+   */
+  stage(bucket: StagedBucket, { supersedes = false } = {}): "staged" | "emptied" {
+    this.#endTransaction()
+    this.#stagedAtMs = performance.now()
+    try {
+      const result = this.#makeRoom(bucket, { supersedes })
+      this.#store.stage(bucket)
+      return result
+    } catch (cause) {
+      this.#handleDownloadFailure(cause)
+      return "emptied"
+    }
+  }
+
+  #makeRoom({ rows }: StagedBucket, { supersedes }: { readonly supersedes: boolean }): "staged" | "emptied" {
+    const store = this.#store
+    // The rows pass through the WAL.
+    const neededBytes = 2 * rows.values().reduce((sum, { length }) => sum + length, 0)
+    const { usedBytes, freeBytes } = store.usage
+    const spareBytes = (): number => roomFor(store.file) + freeBytes - neededBytes
+    // The recovered replica needs room to work, so a damaged copy goes well before the volume is full.
+    if (spareBytes() > usedBytes / 2) return "staged"
+    for (const file of deleteDamagedCopiesOf(store.file)) this.#reportDeletion(file)
+    if (spareBytes() > 0 || !supersedes || (store.newestSeq() ?? 0) === 0) return "staged"
+    this.#dropChanges()
+    store.dropCheckpoints()
+    this.#reportDeletion(`the outdated checkpoint in ${store.file}`)
+    return "emptied"
+  }
+
+  #reportDeletion(what: string): void {
+    const error = `the volume has no room for a peer's checkpoint beside ${what}, so the replica has deleted that`
+    this.#onEvent({ event: "checkpoint-failed", partition: this.#partition, error })
+  }
+
+  /** Replaces a damaged store with an empty one. Throws for any other cause. */
+  #handleDownloadFailure(cause: unknown): void {
+    const damage = this.#store.asDamage(cause)
+    if (damage !== undefined) return this.#replaceDamaged(damage)
+    if (!isSqliteError(cause)) throw cause
+    throw new Error(
+      `Cannot store a peer's checkpoint in ${this.#store.file} (${cause.message}). Enlarge the volume, or move the files named *.diverged-at-* and *.of-* off it, and restart the replica. The download then continues.`,
+      { cause },
+    )
   }
 
   /**
@@ -196,44 +264,60 @@ export class CheckpointPersister {
    */
   holds({ buckets }: StagedCheckpoint): boolean {
     this.#dropChanges()
-    const held = this.#store.held()
+    const held = this.#held()
     return [...buckets.values()].every((digest) => held.has(digest))
+  }
+
+  /** A damaged store holds nothing that a download could rely on. */
+  #held(): ReadonlySet<Digest> {
+    return unlessMalformed(() => this.#store.held()) ?? new Set()
   }
 
   /**
    * Replaces the stored checkpoints with one that has been completely fetched from peers. Throws on a disk
-   * error.
+   * error. A store that turns out to be damaged is left empty.
    */
   install(checkpoint: StagedCheckpoint): void {
     this.#dropChanges()
-    this.#store.install(checkpoint)
+    try {
+      this.#store.install(checkpoint)
+    } catch (cause) {
+      return this.#handleDownloadFailure(cause)
+    }
+    this.#reclaimSoon()
     this.#times?.checkpointPersisted()
   }
 
   /**
-   * Copies the checkpoint database to a separate file for diagnosis, and then empties the database. Returns
-   * the path of the copy, or undefined if copying failed.
+   * Renames the checkpoint database for diagnosis, and starts an empty one. A copy would need the space twice. Returns
+   * the new path, or undefined if the database is damaged.
    */
-  putAside(seq: number): string | undefined {
-    this.#writeRemainder()
-    try {
-      const file = this.#store.copy(`diverged-at-${seq}`)
-      this.#store.wipe()
-      return file
-    } catch (cause) {
-      if (!isSqliteError(cause) && !isFileSystemError(cause)) throw cause
-      this.#recreate()
-      return undefined
-    }
+  putAside(seq: number, state: "diverged" | "damaged" = "diverged"): string | undefined {
+    if (state === "diverged")
+      try {
+        this.#writeRemainder()
+        return this.#store.moveAside(`diverged-at-${seq}`)
+      } catch (cause) {
+        if (!isSqliteError(cause)) throw cause
+      }
+    this.#recreate()
+    return undefined
   }
 
   /** Copies the checkpoint database to a file whose name adds `ending`. Throws on a disk error. */
   copy(ending: string): void {
-    while (this.#writing !== undefined) this.#write() // finish the open transaction first
+    this.#endTransaction()
     this.#onEvent({ event: "put-aside", partition: this.#partition, file: this.#store.copy(ending) })
   }
 
+  #replaceDamaged({ message }: Error): void {
+    const error = `${message}. The replica puts the file aside, and recovers without it`
+    this.#onEvent({ event: "checkpoint-damaged", partition: this.#partition, error })
+    this.#recreate()
+  }
+
   #recreate(): void {
+    this.#dropChanges()
     this.#onEvent({ event: "put-aside", partition: this.#partition, file: this.#store.recreate() })
   }
 
@@ -242,9 +326,51 @@ export class CheckpointPersister {
     return this.#store
   }
 
-  /** The checkpoints on disk, oldest first. */
+  /** The checkpoints on disk, for the scrubber. */
+  get repairable(): RepairableCheckpoints {
+    const store = this.#store
+    return {
+      newestSeq: () => {
+        const seq = store.newestSeq()
+        return seq !== undefined && (this.#writing?.changes.seq ?? Infinity) > seq ? seq : undefined
+      },
+      manifest: (seq) => store.manifest(seq),
+      digest: (seq, index) => store.digest(seq, index),
+      bucket: (seq, index) => {
+        if (index === 0) store.dropCache()
+        return store.bucket(seq, index)
+      },
+      repair: (seq, index, bucket) => this.#repair(seq, index, bucket),
+    }
+  }
+
+  #repair(seq: number, index: number, bucket: StagedBucket): boolean {
+    if (this.#isErasing) return false
+    const before = this.#store.digest(seq, index)
+    this.#endTransaction()
+    // That transaction may have pruned or rewritten the checkpoint.
+    if (this.#store.manifest(seq) === undefined || this.#store.digest(seq, index) !== before) return false
+    try {
+      this.#store.repair(seq, index, bucket)
+      return true
+    } catch (cause) {
+      this.#reportFailure(cause)
+      return false
+    }
+  }
+
+  get file(): string {
+    return this.#store.file
+  }
+
+  /** The checkpoints on disk, oldest first. Empty if they are unreadable, which the scrubber is then told. */
   get headers(): ReadonlyArray<HeaderRow> {
-    return this.#store.headers()
+    try {
+      return this.#store.headers()
+    } catch (cause) {
+      this.#reportFailure(cause)
+      return []
+    }
   }
 
   /** Size of the checkpoint files in bytes. */
@@ -256,16 +382,20 @@ export class CheckpointPersister {
    * Generates the replies to a peer's request for part of a checkpoint. Also protects that checkpoint from
    * deletion for `PINNED_MS`.
    */
-  *read(peer: string, request: TransferRequest): Generator<TransferReply> {
+  *read(
+    peer: string,
+    request: TransferRequest,
+    serve = (): Iterable<TransferReply> => transferRepliesTo(this.#store, request),
+  ): Generator<TransferReply> {
     if (!this.#mayRead(peer)) return
     try {
-      for (const answer of transferRepliesTo(this.#store, request)) {
-        if (answer._tag !== "Gone")
+      for (const answer of serve()) {
+        if (answer._tag !== "Gone" && request.seq !== NEWEST_CHECKPOINT)
           this.#pinned.set(peer, { seq: request.seq, untilMs: performance.now() + PINNED_MS })
         yield answer
       }
     } catch (cause) {
-      if (!isSqliteError(cause)) throw cause
+      if (!isSqliteError(cause) && !(cause instanceof StoreDamaged)) throw cause
       const error = `cannot read the checkpoint that ${peer} requested: ${cause.message}`
       this.#onEvent({ event: "checkpoint-failed", partition: this.#partition, error })
     }
@@ -273,6 +403,7 @@ export class CheckpointPersister {
 
   close(): void {
     this.#closed = true
+    clearTimeout(this.#reclaimTimer)
     this.#dropChanges()
     this.#store.close()
   }
@@ -289,7 +420,7 @@ export class CheckpointPersister {
   /** Writes pending changes for one time slice. */
   #write(): void {
     const writing = (this.#writing ??= this.#beginWriting())
-    if (writing === undefined) return
+    if (writing === undefined) return this.#reclaim()
     const slicer = processActorHeadroom() < Infinity ? urgentSlicer : this.#slicer
     let flush: WalFlush | undefined
     try {
@@ -314,6 +445,8 @@ export class CheckpointPersister {
   #finish({ changes, written }: CheckpointWrite): void {
     this.#writing = this.#flushing = undefined
     written?.()
+    this.#lastWriteBytes = changes.rows.values().reduce((sum, row) => sum + (row?.length ?? 0), 1)
+    this.#reclaimSoon()
     if (this.#pendingChanges !== undefined) this.#scheduleWrite()
     this.#onPersisted(changes.seq, this.#oldestPinned())
   }
@@ -324,14 +457,67 @@ export class CheckpointPersister {
       this.#pendingChanges === undefined ? changes : mergeCheckpointDeltas(changes, this.#pendingChanges)
     clearTimeout(this.#retry)
     this.#retry = setTimeout(() => this.#scheduleWrite(), RETRY_MS).unref()
+    this.#reportFailure(cause)
+  }
+
+  #reportFailure(cause: unknown): void {
+    const damage = this.#store.asDamage(cause)
+    if (damage !== undefined) return this.onRuined(damage.message)
     const error = cause instanceof Error ? cause.message : String(cause)
     this.#onEvent({ event: "checkpoint-failed", partition: this.#partition, error })
+  }
+
+  #reclaimSoon(): void {
+    this.#reclaimTimer ??= setTimeout(() => {
+      this.#reclaimTimer = undefined
+      const lastWriteBytes = this.#lastWriteBytes
+      this.#lastWriteBytes = 0
+      this.#reclaiming ??= this.#reclaimingSteps(lastWriteBytes)
+      this.#scheduleWrite()
+      if (lastWriteBytes > 0) this.#reclaimSoon() // the store may be idle by then
+    }, RECLAIM_AFTER_MS).unref()
+  }
+
+  *#reclaimingSteps(lastWriteBytes: number): ReturnType<typeof reclaimSpace> {
+    if (lastWriteBytes > 0 && performance.now() - this.#stagedAtMs > STAGED_MS_MAX) this.#store.dropStaged()
+    return yield* reclaimSpace(this.#store, { floor: this.#oldestNeededSeq(), lastWriteBytes })
+  }
+
+  /** Returns unused space for one time slice. */
+  #reclaim(): void {
+    const steps = this.#reclaiming
+    if (steps === undefined) return
+    let step: ReturnType<typeof steps.next> | undefined
+    try {
+      if (!this.#slicer.runSlice(() => (step = steps.next()).done === true)) return this.#scheduleWrite()
+    } catch (cause) {
+      this.#reportFailure(cause)
+    }
+    this.#reclaiming = undefined
+    if (step?.value === "rewrite")
+      this.#rewriting = this.#withoutWrites(() => this.#store.rewrite()).catch((cause: unknown) => {
+        if (!this.#closed) this.#reportFailure(cause)
+      })
+  }
+
+  #stopReclaiming(): void {
+    if (this.#reclaiming === undefined) return
+    this.#reclaiming.return(undefined)
+    this.#reclaiming = undefined
+    if (!this.#closed) this.#reclaimSoon()
+  }
+
+  /** Ends the open transaction, if any, so that another can begin. */
+  #endTransaction(): void {
+    while (this.#writing !== undefined) this.#write()
+    this.#stopReclaiming()
   }
 
   #beginWriting(): CheckpointWrite | undefined {
     const changes = this.#pendingChanges
     if (changes === undefined) return undefined
     this.#pendingChanges = undefined
+    this.#stopReclaiming()
     // The checkpoint at position 0 only records the initial build, so it is excluded from metrics.
     const written = changes.seq === 0 ? undefined : this.#times?.startCheckpointWrite(changes)
     return { changes, parts: this.#store.writing(changes, this.#oldestNeededSeq()), written }
@@ -345,7 +531,7 @@ export class CheckpointPersister {
     try {
       if (changes !== undefined) this.#store.write(changes)
     } catch (cause) {
-      if (!isSqliteError(cause)) throw cause
+      if (!isSqliteError(cause) && this.#store.asDamage(cause) === undefined) throw cause
     }
   }
 
@@ -353,6 +539,7 @@ export class CheckpointPersister {
   #dropChanges(): void {
     this.#pendingChanges = undefined
     this.#writing?.parts.return(undefined)
+    this.#stopReclaiming()
     this.#writing = this.#flushing = undefined
   }
 
@@ -391,19 +578,3 @@ interface CheckpointWrite {
    */
   readonly written: (() => void) | undefined
 }
-
-/** Whether the error comes from SQLite, for example for a corrupt database or a full disk. */
-function isSqliteError(cause: unknown): cause is Error & { readonly errcode: number } {
-  return cause instanceof Error && "code" in cause && cause.code === "ERR_SQLITE_ERROR"
-}
-
-/** Whether the error comes from a file system call. */
-function isFileSystemError(cause: unknown): boolean {
-  return cause instanceof Error && "syscall" in cause
-}
-
-/**
- * SQLite result codes that indicate a damaged file: generic error, corrupt, not a database, unreadable
- * sectors and short read. Excludes full-disk and lock errors, which imply nothing about the contents.
- */
-const CORRUPTION_CODES: ReadonlySet<number> = new Set([1, 11, 26, 266, 267, 522, 523, 779, 8458])

@@ -37,8 +37,9 @@ function createDatabase(file: string, rows: RowSizeCategory): void {
   try {
     database.exec(`
       PRAGMA page_size = ${pageBytesOf(rows)};
+      PRAGMA auto_vacuum = INCREMENTAL;
       PRAGMA journal_mode = WAL;
-      CREATE TABLE checkpoint (seq INTEGER PRIMARY KEY, log TEXT NOT NULL, header BLOB NOT NULL);
+      CREATE TABLE checkpoint (seq INTEGER PRIMARY KEY, log TEXT NOT NULL, header BLOB NOT NULL, checksum INTEGER);
       CREATE TABLE row (bucket INTEGER NOT NULL, id TEXT NOT NULL, seq INTEGER NOT NULL, bytes BLOB,
         PRIMARY KEY (bucket, id, seq)) WITHOUT ROWID;
       CREATE TABLE bucket (bucket INTEGER NOT NULL, seq INTEGER NOT NULL, digest TEXT NOT NULL,

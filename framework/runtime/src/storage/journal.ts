@@ -68,7 +68,17 @@ export interface JournalListener {
  */
 export type ReplicaJournal = Pick<
   Journal,
-  "first" | "writeMs" | "records" | "write" | "trim" | "eraseBefore" | "copy" | "reset" | "close"
+  | "damagedBelow"
+  | "verify"
+  | "first"
+  | "writeMs"
+  | "records"
+  | "write"
+  | "trim"
+  | "eraseBefore"
+  | "copy"
+  | "reset"
+  | "close"
 >
 
 /**
@@ -95,6 +105,8 @@ export class Journal {
    */
   #resets = 0
   #resetsDone = 0
+  /** Counts the truncations that have begun or ended, so it is odd during one. */
+  #truncationEdges = 0
   /**
    * True until the journal is first written to or trimmed. `records()` may be called only while this flag is
    * true.
@@ -153,6 +165,27 @@ export class Journal {
       const header = decodeSegmentHeader(bytes)
       if (header === undefined) return // corrupted since it was opened
       for (const { record } of framesOf(bytes, header)) yield record
+    }
+  }
+
+  /** The position after the last segment in which `verify` has found damage, until that segment is deleted. */
+  get damagedBelow(): number | undefined {
+    return this.#segments.findLast(({ isDamaged }) => isDamaged === true)?.end
+  }
+
+  /** Reads the segments back from the disk, one for each iteration, while writes go on. Never throws. */
+  async *verify(): AsyncGenerator<{ readonly bytes: number; readonly damagedFile?: string }> {
+    for (const segment of this.#segments.slice()) {
+      const [expected, edges] = [{ ...segment }, this.#truncationEdges]
+      const isCurrent = (): boolean =>
+        !this.#closing && this.#resetsDone === this.#resets && this.#segments.includes(segment)
+      if (!isCurrent()) continue
+      const isIntact = await isSegmentIntact(expected)
+      if (isIntact || !isCurrent() || edges % 2 === 1 || edges !== this.#truncationEdges) yield expected
+      else {
+        segment.isDamaged = true
+        yield { bytes: expected.bytes, damagedFile: segment.file }
+      }
     }
   }
 
@@ -404,29 +437,36 @@ export class Journal {
   }
 
   async #store(from: number, records: ReadonlyArray<Uint8Array>): Promise<void> {
-    if (from !== this.#end) await this.#truncateFrom(from)
+    if (from !== this.#end) {
+      this.#truncationEdges++
+      await this.#truncateFrom(from).finally(() => this.#truncationEdges++)
+    }
     if (records.length === 0) return
     const last = this.#segments.at(-1)
-    if (last !== undefined && last.bytes < this.#segmentBytesMax) {
+    if (last !== undefined && last.bytes < this.#segmentBytesMax && last.isDamaged !== true) {
       const frames = encodeFrames(records, from, last.chain)
       this.#handle ??= await openForDurableWrites(last.file)
       await writeDurably(this.#handle, frames.bytes, last.bytes)
       last.bytes += frames.bytes.length
       last.end = from + records.length
       last.chain = frames.chain
-    } else {
-      await this.#closeHandle()
-      const before = last?.chain ?? 0
-      const header = encodeSegmentHeader({ logId: this.#logId, first: from, chain: before })
-      const frames = encodeFrames(records, from, before)
-      const bytes = Buffer.concat([header, frames.bytes])
-      const file = this.#file(from)
-      this.#handle = await openForDurableWrites(file, constants.O_CREAT | constants.O_TRUNC)
-      await writeDurably(this.#handle, bytes, 0)
-      await fsyncDirectory(this.#directory)
-      const end = from + records.length
-      this.#segments.push({ file, first: from, end, bytes: bytes.length, chain: frames.chain })
-    }
+    } else await this.#startSegment(from, records)
+  }
+
+  async #startSegment(from: number, records: ReadonlyArray<Uint8Array>): Promise<void> {
+    await this.#closeHandle()
+    const last = this.#segments.at(-1)
+    const before = last?.chain ?? 0
+    const header = encodeSegmentHeader({ logId: this.#logId, first: from, chain: before })
+    const frames = encodeFrames(records, from, before)
+    const bytes = Buffer.concat([header, frames.bytes])
+    const file = this.#file(from)
+    this.#handle = await openForDurableWrites(file, constants.O_CREAT | constants.O_TRUNC)
+    await writeDurably(this.#handle, bytes, 0)
+    await fsyncDirectory(this.#directory)
+    if (last?.file === file) this.#segments.pop() // it was damaged, and had no record
+    const end = from + records.length
+    this.#segments.push({ file, first: from, end, bytes: bytes.length, chain: frames.chain })
   }
 
   /**
@@ -465,6 +505,8 @@ export class Journal {
     const below = this.#trimBelow
     this.#trimBelow = 0
     try {
+      const last = this.#segments.at(-1)
+      if (last?.isDamaged === true && last.end <= below) await this.#startSegment(last.end, [])
       for (;;) {
         const [first, second] = this.#segments
         if (first === undefined || second === undefined || second.first > below) return
@@ -473,7 +515,8 @@ export class Journal {
         this.#segments.shift()
       }
     } catch (cause) {
-      // The next trim deletes the remaining segments.
+      // The next trim deletes the remaining segments. The handle may be that of a segment that failed to start.
+      await this.#closeHandle()
       this.#listener.onFailed(cause instanceof Error ? cause.message : String(cause))
     }
   }
@@ -534,8 +577,30 @@ interface Segment {
    * Checksum of the segment's last record. Each record's checksum also covers the previous record's checksum.
    */
   chain: number
+  /** Set if the file no longer has these records. Nothing more is appended to it. */
+  isDamaged?: boolean
 }
 
+/** A file that cannot be opened may just have been trimmed, or the process may lack descriptors. Only EIO is damage. */
+async function isSegmentIntact({ file, bytes: size, end, chain }: Segment): Promise<boolean> {
+  let bytes: Buffer
+  try {
+    bytes = (await readFile(file)).subarray(0, size)
+  } catch (cause) {
+    return !(cause instanceof Error && "code" in cause && cause.code === "EIO")
+  }
+  const header = decodeSegmentHeader(bytes)
+  if (header === undefined) return false
+  let [last, checkedBytes] = [{ position: header.first - 1, chain: header.chain, end: header.end }, 0]
+  for (last of framesOf(bytes, header)) {
+    if (last.end - checkedBytes < VERIFIED_BYTES_PER_TURN) continue
+    checkedBytes = last.end
+    await sleep(1)
+  }
+  return last.position + 1 === end && last.chain === chain
+}
+
+const VERIFIED_BYTES_PER_TURN = 256 * 1024
 const SEGMENT_BYTES_MAX = 16 * 1024 * 1024
 /**
  * Approximate maximum number of bytes written per disk sync. The limit keeps each sync short, so that the

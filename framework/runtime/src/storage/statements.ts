@@ -10,12 +10,10 @@ export class PreparedStatements {
   readonly bucketRows: StatementSync
   readonly ids: StatementSync
   readonly buckets: StatementSync
+  readonly digest: StatementSync
   readonly setRow: StatementSync
   readonly setBucket: StatementSync
-  readonly setCheckpoint: StatementSync
   readonly stage: StatementSync
-  readonly keepOnly: StatementSync
-  readonly moveBack: StatementSync
   readonly unstage: StatementSync
   readonly olderVersions: StatementSync
   readonly goneRow: StatementSync
@@ -24,25 +22,23 @@ export class PreparedStatements {
 
   constructor(database: DatabaseSync) {
     const prepare = (sql: string): StatementSync => database.prepare(sql)
-    this.newest = prepare("SELECT seq, log, header FROM checkpoint ORDER BY seq DESC LIMIT 1")
+    this.newest = prepare("SELECT * FROM checkpoint ORDER BY seq DESC LIMIT 1")
     this.oldest = prepare("SELECT min(seq) AS seq FROM checkpoint")
     this.base = prepare("SELECT max(seq) AS seq FROM checkpoint WHERE seq <= ?")
-    this.checkpoint = prepare("SELECT seq, log, header FROM checkpoint WHERE seq = ?")
-    this.row = prepare("SELECT bytes FROM row WHERE bucket = ? AND id = ? ORDER BY seq DESC LIMIT 1")
+    this.checkpoint = prepare("SELECT * FROM checkpoint WHERE seq = ?")
+    this.row = prepare(`SELECT ${BYTES_SQL} FROM row WHERE bucket = ? AND id = ? ORDER BY seq DESC LIMIT 1`)
     this.bucketRows = prepare(
-      `SELECT ${ID_AS_BLOB_SQL}, bytes FROM row WHERE bucket = ? AND seq <= ? ORDER BY id, seq`,
+      `SELECT ${ID_AS_BLOB_SQL}, ${BYTES_SQL} FROM row WHERE bucket = ? AND seq <= ? ORDER BY id, seq`,
     )
     this.ids = prepare(`SELECT ${ID_AS_BLOB_SQL} FROM row WHERE bucket = ? AND id >= ? AND id < ?`)
-    this.buckets = prepare("SELECT bucket, digest FROM bucket WHERE seq <= ? ORDER BY bucket, seq")
+    this.buckets = prepare(`SELECT bucket, ${DIGEST_SQL} FROM bucket WHERE seq <= ? ORDER BY bucket, seq`)
+    this.digest = prepare(
+      `SELECT ${DIGEST_SQL} FROM bucket WHERE bucket = ? AND seq <= ? ORDER BY seq DESC LIMIT 1`,
+    )
     this.setRow = prepare("INSERT OR REPLACE INTO row (bucket, id, seq, bytes) VALUES (?, ?, ?, ?)")
     this.setBucket = prepare("INSERT OR REPLACE INTO bucket (bucket, seq, digest) VALUES (?, ?, ?)")
-    this.setCheckpoint = prepare("INSERT OR REPLACE INTO checkpoint (seq, log, header) VALUES (?, ?, ?)")
     this.stage = prepare("INSERT OR REPLACE INTO staged (digest, id, bytes) VALUES (?, ?, ?)")
-    this.keepOnly = prepare("DELETE FROM row WHERE bucket NOT IN (SELECT value FROM json_each(?))")
-    this.moveBack = prepare("UPDATE row SET seq = ? WHERE seq > ?")
-    this.unstage = prepare(
-      "INSERT INTO row (bucket, id, seq, bytes) SELECT ?, id, ?, bytes FROM staged WHERE digest = ?",
-    )
+    this.unstage = prepare("DELETE FROM staged WHERE digest = ?")
     this.olderVersions = prepare("DELETE FROM row WHERE bucket = ? AND id = ? AND seq < ?")
     this.goneRow = prepare("DELETE FROM row WHERE bucket = ? AND id = ? AND seq <= ? AND bytes IS NULL")
     this.oldDigests = prepare(
@@ -52,12 +48,6 @@ export class PreparedStatements {
     this.oldCheckpoints = prepare("DELETE FROM checkpoint WHERE seq < ?")
   }
 }
-
-/** SQL that keeps only the newest version of each row, and removes deleted rows entirely. */
-export const DELETE_OLD_VERSIONS_SQL = `
-  DELETE FROM row WHERE EXISTS (
-    SELECT 1 FROM row AS newer WHERE newer.bucket = row.bucket AND newer.id = row.id AND newer.seq > row.seq);
-  DELETE FROM row WHERE bytes IS NULL`
 
 /** Returns SQL that deletes everything that the checkpoints from position `seq` on do not need. */
 export function keepFromSql(seq: number): string {
@@ -77,7 +67,10 @@ export function keepFromSql(seq: number): string {
  * SQL expression that selects a row's id as bytes instead of text. Ids contain NUL characters, and Node
  * versions before 24.16 truncate a text column at the first NUL.
  */
-export const ID_AS_BLOB_SQL = "CAST(id AS BLOB) AS name"
+export const ID_AS_BLOB_SQL = "CAST(coalesce(id, '') AS BLOB) AS name"
+/** One flipped bit can change the type of a stored value. With these casts, it only fails to match its digest. */
+export const BYTES_SQL = "CAST(bytes AS BLOB) AS bytes"
+const DIGEST_SQL = "CAST(digest AS TEXT) AS digest"
 
 export function decodeRowId(name: Uint8Array): string {
   return Buffer.from(name.buffer, name.byteOffset, name.byteLength).toString("utf8")

@@ -1,7 +1,7 @@
 import { existsSync, renameSync, rmSync, statSync } from "node:fs"
 import { dirname, join } from "node:path"
 import type { DatabaseSync } from "node:sqlite"
-import type { Digest } from "@lockstep/core"
+import { type Digest, Malformed, unlessMalformed } from "@lockstep/core"
 import {
   type Checkpoint,
   type CheckpointChanges,
@@ -10,21 +10,17 @@ import {
   type CheckpointReader,
   type StagedBucket,
   type StagedCheckpoint,
+  StoreDamaged,
 } from "@lockstep/replication"
 import { openDatabase, removeDatabase, type RowSizeCategory, pageBytesOf } from "./database.ts"
-import {
-  decodeRowId,
-  ID_AS_BLOB_SQL,
-  DELETE_OLD_VERSIONS_SQL,
-  keepFromSql,
-  PreparedStatements,
-} from "./statements.ts"
+import { decodeRowId, ID_AS_BLOB_SQL, BYTES_SQL, keepFromSql, PreparedStatements } from "./statements.ts"
 import { createCopy } from "./set-aside.ts"
-import { StoredCheckpoints } from "./stored-checkpoints.ts"
+import { Installation } from "./installation.ts"
+import { checksumOf, type HeaderRow, StoredCheckpoints, verifiedHeaderRow } from "./stored-checkpoints.ts"
 import { fsyncPath } from "./synced.ts"
 import { once } from "node:events"
 import { Worker } from "node:worker_threads"
-import { FULL_FSYNC_SQL } from "./sqlite.ts"
+import { FULL_FSYNC_SQL, isCorruption } from "./sqlite.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
 import { WalFlush } from "./wal-flush.ts"
@@ -35,8 +31,8 @@ import { createPrivateFile, createPrivateFolder } from "./private-files.ts"
  * Each checkpoint is written atomically.
  *
  * The store retains the latest checkpoint that the replicas are known to agree on, and all newer checkpoints.
- * The store does not verify row contents, because each checkpoint has a digest that is checked when the
- * checkpoint is restored.
+ * The store does not verify row contents: its readers compare them with the checkpoint's digests. A read that SQLite
+ * itself finds to be impossible throws StoreDamaged.
  */
 export class CheckpointStore implements CheckpointReader, CheckpointTransferSource {
   readonly #file: string
@@ -58,6 +54,8 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
   #writes = 0
   /** The latest flush of a large checkpoint. */
   #flush: WalFlush | undefined
+  /** The digests of the staged buckets, by bucket index. Undefined until they have been read. */
+  #staged: Map<number, Digest> | undefined
 
   /** Opens a partition's store in `directory`, creating the directory if necessary. */
   constructor(
@@ -87,12 +85,38 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     if (newest === undefined) return undefined
     // The last writer may have ended between a commit and its fsync.
     if (existsSync(`${this.#file}-wal`)) fsyncPath(`${this.#file}-wal`)
+    this.finishInstallation()
     this.#findChanges()
     return { header: newest.header, rows: this.rows() }
   }
 
   #newest(): HeaderRow | undefined {
-    return this.#statements.newest.get() as HeaderRow | undefined // matches the SQL schema
+    const row = this.#statements.newest.get()
+    return row && verifiedHeaderRow(row)
+  }
+
+  get file(): string {
+    return this.#file
+  }
+
+  newestSeq(): number | undefined {
+    return this.#namingDamage(() => this.#newest()?.seq)
+  }
+
+  /** Runs `work`, and throws StoreDamaged in place of an error that means that the file is damaged. */
+  #namingDamage<Result>(work: () => Result): Result {
+    try {
+      return work()
+    } catch (cause) {
+      throw this.asDamage(cause) ?? cause
+    }
+  }
+
+  /** Returns an error that names the file, if `cause` means that the file is damaged. */
+  asDamage(cause: unknown): StoreDamaged | undefined {
+    if (cause instanceof StoreDamaged) return cause
+    if (!(cause instanceof Malformed) && !isCorruption(cause)) return undefined
+    return new StoreDamaged(`${this.#file} is damaged: ${cause.message}`, { cause })
   }
 
   /**
@@ -125,48 +149,88 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
   /** Reopens the database after its file was replaced. */
   #open(): void {
     this.#database = openDatabase(this.#file, this.#rows)
-    this.#prepared = undefined
+    this.#prepared = this.#staged = undefined
     this.#changed.clear()
   }
 
   /** Returns the position, log id and header of each stored checkpoint, oldest first. */
   headers(): ReadonlyArray<HeaderRow> {
-    const rows = this.#database.prepare("SELECT seq, log, header FROM checkpoint ORDER BY seq").all()
-    return rows as unknown as Array<HeaderRow> // matches the SQL schema
+    return this.#namingDamage(() =>
+      this.#database.prepare("SELECT * FROM checkpoint ORDER BY seq").all().map(verifiedHeaderRow),
+    )
   }
 
   /** Iterates over the rows of the newest checkpoint. */
   *rows(): Generator<readonly [string, Uint8Array]> {
     // The versions of a row are adjacent, newest first.
     let last: string | undefined
-    for (const row of this.#database
-      .prepare(`SELECT ${ID_AS_BLOB_SQL}, bytes FROM row ORDER BY bucket, id, seq DESC`)
-      .iterate()) {
-      const { name, bytes } = row as unknown as VersionRow // matches the SQL schema
-      const id = decodeRowId(name)
-      if (id !== last && bytes !== null) yield [id, bytes]
-      last = id
+    const sql = `SELECT ${ID_AS_BLOB_SQL}, ${BYTES_SQL} FROM row ORDER BY bucket, id, seq DESC`
+    try {
+      for (const row of this.#database.prepare(sql).iterate()) {
+        const { name, bytes } = row as unknown as VersionRow // matches the SQL schema
+        const id = decodeRowId(name)
+        if (id !== last && bytes !== null) yield [id, bytes]
+        last = id
+      }
+    } catch (cause) {
+      throw this.asDamage(cause) ?? cause
     }
   }
 
   /** Reads one row of the newest checkpoint. */
   read(id: string): Uint8Array | undefined {
-    const row = this.#statements.row.get(bucketOfRow(id), id) as VersionRow | undefined // matches the SQL schema
-    return row?.bytes ?? undefined
+    const row = this.#namingDamage(() => this.#statements.row.get(bucketOfRow(id), id))
+    return (row?.["bytes"] as VersionRow["bytes"] | undefined) ?? undefined // matches the SQL schema
   }
 
   /** Returns the id of each stored row version in a bucket that starts with `prefix`, which ends with NUL. */
   ids(bucket: number, prefix: string): Iterable<string> {
-    const rows = this.#statements.ids.all(bucket, prefix, `${prefix.slice(0, -1)}\u0001`)
+    const rows = this.#namingDamage(() =>
+      this.#statements.ids.all(bucket, prefix, `${prefix.slice(0, -1)}\u0001`),
+    )
     return rows.map((row) => decodeRowId(row["name"] as Uint8Array)) // matches the SQL schema
   }
 
   manifest(seq: number): ReturnType<CheckpointTransferSource["manifest"]> {
-    return new StoredCheckpoints(this.#statements).manifest(seq)
+    return this.#namingDamage(() => new StoredCheckpoints(this.#statements).manifest(seq))
   }
 
   bucket(seq: number, index: number): ReadonlyMap<string, Uint8Array> {
-    return new StoredCheckpoints(this.#statements).bucket(seq, index)
+    return this.#namingDamage(() => new StoredCheckpoints(this.#statements).bucket(seq, index))
+  }
+
+  digest(seq: number, index: number): Digest {
+    return this.#namingDamage(() => new StoredCheckpoints(this.#statements).digest(seq, index))
+  }
+
+  /** Makes the next reads come from the file. SQLite's cache would hide the damage in a small one. */
+  dropCache(): void {
+    this.#namingDamage(() => this.#database.exec("PRAGMA shrink_memory"))
+  }
+
+  /**
+   * Replaces one bucket of the checkpoint at `seq`. Each row keeps the position of its version, so the older checkpoints
+   * that share it are repaired too. All versions are written anew, because a damaged key cannot be looked up.
+   */
+  repair(seq: number, index: number, { digest, rows }: StagedBucket): void {
+    const { setRow, setBucket } = this.#statements
+    const select = `SELECT ${ID_AS_BLOB_SQL}, CAST(seq AS REAL) AS at, ${BYTES_SQL} FROM row WHERE bucket = ?`
+    this.#transaction(() => {
+      const [oldest, newest] = [this.#oldest, this.#newest()?.seq ?? seq]
+      const found = this.#database.prepare(select).all(index) as unknown as Array<VersionRow & { at: number }> // as selected
+      const sound = found.filter(({ at }) => Number.isInteger(at) && at >= 0 && at <= newest)
+      const byId = Map.groupBy(sound, ({ name }) => decodeRowId(name))
+      this.#database.prepare("DELETE FROM row WHERE bucket = ?").run(index)
+      for (const id of new Set([...byId.keys(), ...rows.keys()])) {
+        if (unlessMalformed(() => bucketOfRow(id)) !== index) continue
+        const versions = new Map(byId.get(id)?.map(({ at, bytes }) => [at, bytes]))
+        const shown = Math.max(-1, ...versions.keys().filter((at) => at <= seq))
+        if (shown >= 0 || rows.has(id)) versions.set(shown < 0 ? oldest : shown, rows.get(id) ?? null)
+        for (const [at, bytes] of versions) setRow.run(index, id, at, bytes)
+      }
+      if (this.digest(seq, index) !== digest) setBucket.run(index, seq, digest)
+    })
+    this.truncateWal() // a damaged frame in it would end the recovery after a crash
   }
 
   /** Writes a checkpoint at once. It is durable on return. */
@@ -201,7 +265,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
 
   *#writing(changes: CheckpointChanges, floor: number, synced: Synced): Generator<void, void> {
     const { seq, header, rows, buckets } = changes
-    const { setRow, setBucket, setCheckpoint } = this.#statements
+    const { setRow, setBucket } = this.#statements
     const changed = yield* groupByBucket(rows)
     let written = 0
     this.#begin(synced)
@@ -213,15 +277,73 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
         }
       for (const [bucket, digest] of buckets) setBucket.run(bucket, seq, digest)
       yield
-      setCheckpoint.run(seq, this.#logId, header)
+      this.#setCheckpoint(seq, header)
       yield* this.#prune(floor, [...this.#changed, [seq, changed]])
       this.#database.exec("COMMIT")
     } finally {
       this.#rollBack()
     }
     this.#changed.set(seq, changed)
+    this.#forgetPruned()
+  }
+
+  #setCheckpoint(seq: number, header: Uint8Array): void {
+    const [database, log] = [this.#database, this.#logId]
+    if (
+      database.prepare("SELECT 1 FROM pragma_table_info('checkpoint') WHERE name = 'checksum'").get() ===
+      undefined
+    ) {
+      database.exec("ALTER TABLE checkpoint ADD COLUMN checksum INTEGER")
+      this.#prepared = undefined
+    }
+    database
+      .prepare("INSERT OR REPLACE INTO checkpoint (seq, log, header, checksum) VALUES (?, ?, ?, ?)")
+      .run(seq, log, header, checksumOf({ seq, log, header }))
+  }
+
+  #forgetPruned(): void {
     const oldest = this.#oldest
     for (const old of this.#changed.keys()) if (old <= oldest) this.#changed.delete(old)
+  }
+
+  /** Returns the number of deleted rows whose old versions a write would prune at this floor. */
+  prunableCount(floor: number): number {
+    const changes = [...this.#changed].flatMap(([seq, changed]) => (seq <= floor ? changed : []))
+    return changes.reduce((count, { gone }) => count + gone.length, 0)
+  }
+
+  /** Deletes old checkpoints like `writing`, for a replica that takes no further one. */
+  *pruning(floor: number): Generator<void, void> {
+    this.#begin("later")
+    try {
+      yield* this.#prune(floor, [...this.#changed])
+      this.#database.exec("COMMIT")
+    } finally {
+      this.#rollBack()
+    }
+    this.#forgetPruned()
+  }
+
+  /** The bytes of the database that hold data, and those that are free. Only `rewrite` shrinks an earlier version's file. */
+  get usage(): { readonly usedBytes: number; readonly freeBytes: number; readonly canShrink: boolean } {
+    const read = (name: string): number => Number(this.#database.prepare(`PRAGMA ${name}`).get()?.[name])
+    const [size, free] = [read("page_size"), read("freelist_count")]
+    const usedBytes = (read("page_count") - free) * size
+    return { usedBytes, freeBytes: free * size, canShrink: read("auto_vacuum") !== 0 }
+  }
+
+  /** Returns the free pages to the file system, in a small transaction for each step. */
+  *shrinking(): Generator<void, void> {
+    while (this.usage.freeBytes > 0 && this.usage.canShrink) {
+      this.#transaction(() => this.#database.exec(`PRAGMA incremental_vacuum(${ROWS_PER_STEP})`), "later")
+      yield
+    }
+    this.truncateWal()
+  }
+
+  /** Moves the WAL's commits to the main file, and frees its space, unless another connection is reading. */
+  truncateWal(): void {
+    this.#database.exec("PRAGMA wal_checkpoint(TRUNCATE)")
   }
 
   /** Adds rows to a store that has no checkpoint yet, without an fsync. `write` completes them at the same `seq`. */
@@ -233,12 +355,32 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
 
   /**
    * Stores one bucket of a checkpoint that is being fetched from a peer, without waiting for an fsync. If a
-   * crash loses or corrupts the bucket, the later check of the checkpoint's digest detects it.
+   * crash loses or corrupts the bucket, the later check of the checkpoint's digest detects it. It replaces the same
+   * bucket of an earlier attempt, so that the staged rows never outgrow one state.
    */
   stage({ digest, rows }: StagedBucket): void {
+    const [staged, [first = ""]] = [this.#stagedByIndex, rows.keys()]
+    const index = bucketOfRow(first)
     this.#transaction(() => {
+      this.#statements.unstage.run(staged.get(index) ?? "")
       for (const [id, bytes] of rows) this.#statements.stage.run(digest, id, bytes)
     }, "later")
+    staged.set(index, digest)
+  }
+
+  get #stagedByIndex(): Map<number, Digest> {
+    const sql = `SELECT digest, ${ID_AS_BLOB_SQL} FROM staged GROUP BY digest`
+    return (this.#staged ??= new Map(
+      (this.#database.prepare(sql).all() as unknown as Array<{ digest: Digest; name: Uint8Array }>) // as selected
+        .map(({ digest, name }) => [bucketOfRow(decodeRowId(name)), digest]),
+    ))
+  }
+
+  /** Deletes the rows of a download that has been abandoned. */
+  dropStaged(): void {
+    if (this.#stagedByIndex.size > 0)
+      this.#transaction(() => this.#database.exec("DELETE FROM staged"), "later")
+    this.#staged = new Map()
   }
 
   /** Returns the digests of the buckets that have been fetched from peers but not yet installed. */
@@ -252,29 +394,33 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
    * from peers but not yet installed.
    */
   held(): ReadonlySet<Digest> {
-    return new Set([...this.staged(), ...this.#newestBuckets])
+    return this.#namingDamage(() => new Set([...this.staged(), ...this.#newestBuckets]))
   }
 
   /**
    * Replaces the store's contents with a checkpoint fetched from peers. Each bucket of that checkpoint must
-   * already be on disk, either from `stage()` or as part of the newest local checkpoint.
+   * already be on disk, either from `stage()` or as part of the newest local checkpoint. After a crash, `load`
+   * finishes the work.
    */
   install({ seq, header, buckets }: StagedCheckpoint): void {
-    const newest = this.#newestBuckets
-    const staying = [...buckets].flatMap(([index, digest]) => (newest[index] === digest ? index : []))
     this.#transaction(() => {
-      const { keepOnly, moveBack, unstage, setBucket, setCheckpoint } = this.#statements
-      keepOnly.run(JSON.stringify(staying))
-      this.#database.exec(`${DELETE_OLD_VERSIONS_SQL}; DELETE FROM bucket; DELETE FROM checkpoint`)
-      moveBack.run(seq, seq)
-      for (const [index, digest] of buckets) {
-        if (newest[index] !== digest) unstage.run(index, seq, digest)
-        setBucket.run(index, seq, digest)
-      }
-      setCheckpoint.run(seq, this.#logId, header)
-      this.#database.exec("DELETE FROM staged")
+      this.#database.exec("DELETE FROM bucket; DELETE FROM checkpoint")
+      for (const [index, digest] of buckets) this.#statements.setBucket.run(index, seq, digest)
+      this.#setCheckpoint(seq, header)
+      this.#database.exec(Installation.BEGIN_SQL)
     })
     this.#changed.clear()
+    this.#staged = undefined
+    this.finishInstallation()
+  }
+
+  /** Completes an `install` that has begun. Until then, the rows are not those of the checkpoint. */
+  finishInstallation(): void {
+    const seq = Installation.isUnfinishedIn(this.#database) ? this.newestSeq() : undefined
+    if (seq === undefined) return
+    const installation = new Installation(this.#database, { seq, buckets: this.#newestBuckets })
+    while (!installation.isDone) this.#transaction(() => installation.step(), "later")
+    this.truncateWal()
   }
 
   /** Copies the database to a file whose name adds `ending`, and returns its path. Throws on a disk error. */
@@ -290,7 +436,13 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     const kept = this.headers().find((header) => header.seq >= seq)
     if (kept === undefined) throw new Error(`no checkpoint at or after position ${seq} is stored`)
     this.#transaction(() => this.#database.exec(keepFromSql(kept.seq)))
+    this.#staged = undefined
     this.#findChanges()
+    await this.rewrite()
+  }
+
+  /** Replaces the file with a copy that has no free pages, and that can shrink. Rejects like `eraseBefore`. */
+  async rewrite(): Promise<void> {
     const [database, writes, copy] = [this.#database, this.#writes, this.#compactedFile]
     try {
       await copyWithoutFreePages(this.#file, copy)
@@ -318,19 +470,32 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
 
   /** Replaces an unreadable or untrusted database file with an empty one, and returns the new path of the old one. */
   recreate(): string {
+    return this.#moveTo(`${this.#file}.damaged-at-${Date.now()}`)
+  }
+
+  /** Like `recreate`, for an intact database, which gets a name that adds `ending`. An earlier file of that name stays. */
+  moveAside(ending: string): string {
+    this.#flush?.join()
+    this.#database.exec("PRAGMA journal_mode = DELETE") // one file then holds everything
+    return this.#moveTo(`${this.#file}.${ending}`)
+  }
+
+  #moveTo(aside: string): string {
     this.close()
-    const aside = `${this.#file}.damaged-at-${Date.now()}`
-    for (const ending of ["", "-wal"])
+    for (const ending of existsSync(aside) ? [] : ["", "-wal"])
       if (existsSync(this.#file + ending)) renameSync(this.#file + ending, aside + ending)
     removeDatabase(this.#file)
+    fsyncPath(dirname(this.#file))
     this.#open()
     return aside
   }
 
-  /** Deletes all checkpoints, and all rows that were fetched from peers but not yet installed. */
-  wipe(): void {
-    const all = "DELETE FROM row; DELETE FROM bucket; DELETE FROM checkpoint; DELETE FROM staged"
-    this.#transaction(() => this.#database.exec(all))
+  /** Deletes all checkpoints. The rows that were fetched from peers stay. */
+  dropCheckpoints(): void {
+    this.truncateWal()
+    this.#transaction(() =>
+      this.#database.exec("DELETE FROM row; DELETE FROM bucket; DELETE FROM checkpoint"),
+    )
     this.#changed.clear()
   }
 
@@ -495,12 +660,6 @@ const SYNC_SQL = {
 
 type Synced = keyof typeof SYNC_SQL
 
-export interface HeaderRow {
-  readonly seq: number
-  readonly log: string
-  readonly header: Uint8Array
-}
-
 /** One version of a row. `bytes` is null if the row was deleted. */
 interface VersionRow {
   readonly name: Uint8Array
@@ -525,7 +684,11 @@ const VACUUM_SCRIPT = `
 const { workerData: { file, copy } } = process.getBuiltinModule("node:worker_threads")
 const { DatabaseSync } = process.getBuiltinModule("node:sqlite")
 const source = new DatabaseSync(file, { readOnly: true })
-try { source.exec("${FULL_FSYNC_SQL}"); source.prepare("VACUUM INTO ?").run(copy) } finally { source.close() }
+try {
+  source.exec("${FULL_FSYNC_SQL}")
+  if (source.prepare("PRAGMA auto_vacuum").get().auto_vacuum === 0) source.exec("PRAGMA auto_vacuum = INCREMENTAL")
+  source.prepare("VACUUM INTO ?").run(copy)
+} finally { source.close() }
 const target = new DatabaseSync(copy)
 try { target.exec("${FULL_FSYNC_SQL}; PRAGMA journal_mode = WAL") } finally { target.close() }
 `

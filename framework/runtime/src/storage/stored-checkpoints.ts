@@ -1,4 +1,5 @@
-import { bucketDigest, type Digest, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
+import zlib from "node:zlib"
+import { bucketDigest, type Digest, Malformed, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
 import type { CheckpointTransferSource } from "@lockstep/replication"
 import { openSqlite } from "./sqlite.ts"
 import { decodeRowId, PreparedStatements } from "./statements.ts"
@@ -27,9 +28,13 @@ export class StoredCheckpoints implements CheckpointTransferSource {
     const buckets = Array.from({ length: STATE_TREE_BUCKET_COUNT }, () => EMPTY_BUCKET)
     for (const row of this.#statements.buckets.iterate(seq)) {
       const { bucket, digest } = row as { readonly bucket: number; readonly digest: Digest } // matches the SQL schema
-      buckets[bucket] = digest
+      if (buckets[bucket] !== undefined) buckets[bucket] = digest
     }
-    return { header: kept["header"] as Uint8Array, buckets } // matches the SQL schema
+    return { header: verifiedHeaderRow(kept).header, buckets }
+  }
+
+  digest(seq: number, index: number): Digest {
+    return (this.#statements.digest.get(index, seq)?.["digest"] ?? EMPTY_BUCKET) as Digest // matches the SQL schema
   }
 
   bucket(seq: number, index: number): ReadonlyMap<string, Uint8Array> {
@@ -42,6 +47,31 @@ export class StoredCheckpoints implements CheckpointTransferSource {
     }
     return rows
   }
+}
+
+export interface HeaderRow {
+  readonly seq: number
+  readonly log: string
+  readonly header: Uint8Array
+}
+
+/** Checks a row of the table `checkpoint`. Earlier versions of Lockstep stored no checksum. Throws Malformed. */
+export function verifiedHeaderRow({
+  seq,
+  log,
+  header,
+  checksum,
+}: Readonly<Record<string, unknown>>): HeaderRow {
+  if (typeof seq === "number" && typeof log === "string" && header instanceof Uint8Array) {
+    const row = { seq, log, header }
+    if (checksum === undefined || checksum === null || checksum === checksumOf(row)) return row
+  }
+  throw new Malformed(`the header of checkpoint ${String(seq)} does not match its checksum`)
+}
+
+/** The rows have their digest in the header. Nothing else would reveal a flipped bit in the header itself. */
+export function checksumOf({ seq, log, header }: HeaderRow): number {
+  return zlib.crc32(header, zlib.crc32(`${seq} ${log}`))
 }
 
 const EMPTY_BUCKET = bucketDigest(new Map())

@@ -7,6 +7,7 @@ import type { ReplicaJournal, JournalWrite } from "./journal.ts"
 export class VolatileJournal implements ReplicaJournal {
   readonly first = undefined
   readonly writeMs = 0
+  readonly damagedBelow = undefined
   readonly #onJournaled: (write: number) => void
   #last: number | undefined
   #closed = false
@@ -16,6 +17,8 @@ export class VolatileJournal implements ReplicaJournal {
   }
 
   *records(): Generator<Buffer, void> {}
+
+  async *verify(): AsyncGenerator<never> {}
 
   write({ write }: JournalWrite): void {
     if (this.#last === undefined) setImmediate(() => this.#notifyJournaled())

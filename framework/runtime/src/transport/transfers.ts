@@ -1,7 +1,6 @@
 import { type GroupName, Malformed, type Partition, ReplicaId } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
 import type { TransferReply, TransferRequest } from "@lockstep/replication"
-import type { CheckpointPersister } from "../storage/checkpoint-persister.ts"
 import { Fragmenter } from "./fragmenter.ts"
 import { checkpointTransferSenderOf, checkpointTransferSubject } from "./subjects.ts"
 import {
@@ -17,6 +16,10 @@ import {
  */
 const MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 
+interface CheckpointServer {
+  read(peer: string, request: TransferRequest): Iterable<TransferReply>
+}
+
 /**
  * Transfers checkpoints between replicas over NATS. Serves this replica's checkpoints to its peers, and
  * requests checkpoints from the peers. If checkpoints are erasure-coded, a replica also requests its own
@@ -25,7 +28,7 @@ const MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 export class CheckpointTransfers {
   readonly #connection: Connection
   readonly #of: { readonly group: GroupName; readonly partition: Partition; readonly replica: ReplicaId }
-  readonly #persister: Pick<CheckpointPersister, "read"> | undefined
+  readonly #persister: CheckpointServer | undefined
   readonly #onAnswer: (from: ReplicaId, answer: TransferReply) => void
   readonly #fragmenter = new Fragmenter(MESSAGE_BYTES_MAX)
   readonly #stop: () => void
@@ -33,7 +36,7 @@ export class CheckpointTransfers {
   constructor(
     connection: Connection,
     of: { readonly group: GroupName; readonly partition: Partition; readonly replica: ReplicaId },
-    persister: Pick<CheckpointPersister, "read"> | undefined,
+    persister: CheckpointServer | undefined,
     onAnswer: (from: ReplicaId, answer: TransferReply) => void,
   ) {
     this.#connection = connection

@@ -1,9 +1,12 @@
-import { bucketDigest, STATE_TREE_BUCKET_COUNT, type Digest } from "@lockstep/core"
+import { parseActorRowId } from "@lockstep/actor"
+import { bucketDigest, PAGE_TYPE, STATE_TREE_BUCKET_COUNT, type Digest } from "@lockstep/core"
 import {
   type Checkpoint,
   type CheckpointChanges,
   type DiskState,
   type CheckpointTransferSource,
+  type RepairableCheckpoints,
+  type StagedBucket,
   type ProbationState,
   bucketOfRow,
   type CheckpointReader,
@@ -31,7 +34,7 @@ interface StoredCheckpoint {
  * One replica's simulated disk. Checkpoint writes are atomic, and a crash may keep or lose each unsynced
  * write. Faults can also corrupt the disk or restore an old backup.
  */
-export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource {
+export class SimulatedDisk implements CheckpointReader, RepairableCheckpoints {
   readonly #schedule: EventSchedule
   readonly #random: Random
   readonly #name: string
@@ -52,6 +55,10 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   /** Time of the last read by a peer, by checkpoint position. */
   readonly #readAtMs = new Map<number, number>()
   readonly #bucketsOfRows = new Map<string, number>()
+  /** The ids of each stored checkpoint's rows, by bucket. */
+  readonly #idsByBucket = new WeakMap<StoredCheckpoint, ReadonlyMap<number, ReadonlyArray<string>>>()
+  /** The bytes that the disk holds in place of some row versions. See `damageColdRow`. */
+  #rotten = new WeakMap<Uint8Array, Uint8Array>()
   readonly journal: SimulatedJournal
   /** Set in worlds with tables. */
   pages: SimulatedPages | undefined
@@ -151,9 +158,66 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     return recent.length === 0 ? undefined : Math.min(...recent.map(([seq]) => seq))
   }
 
-  manifest(seq: number): ReturnType<CheckpointTransferSource["manifest"]> {
+  /** Records that a peer has asked for the checkpoint at `seq`. */
+  noteRead(seq: number): void {
     this.#readAtMs.set(seq, this.#schedule.nowMs)
-    const kept = this.#checkpoints.find((checkpoint) => checkpoint.seq === seq)
+  }
+
+  #at(seq: number): StoredCheckpoint | undefined {
+    return this.#checkpoints.find((checkpoint) => checkpoint.seq === seq)
+  }
+
+  newestSeq(): number | undefined {
+    return this.#newest?.seq
+  }
+
+  digest(seq: number, index: number): Digest {
+    return this.#at(seq)?.buckets.get(index) ?? EMPTY_BUCKET
+  }
+
+  repair(seq: number, index: number, { rows }: StagedBucket): boolean {
+    if (this.isFull) return false
+    for (const id of new Set([...this.bucket(seq, index).keys(), ...rows.keys()])) {
+      const bytes = rows.get(id)
+      this.#replace(id, this.#at(seq)?.rows.get(id), bytes && Buffer.from(bytes))
+    }
+    return true
+  }
+
+  /** Replaces a version of a row in all checkpoints that share it. */
+  #replace(id: string, version: Uint8Array | undefined, bytes: Uint8Array | undefined): void {
+    for (const kept of this.#checkpoints) {
+      if (kept.rows.get(id) !== version) continue
+      if (bytes === undefined) kept.rows.delete(id)
+      else kept.rows.set(id, bytes)
+      this.#idsByBucket.delete(kept)
+    }
+  }
+
+  /**
+   * Flips a bit in a stored row, which is a page if there is any. Returns false if there is no row. The row stays cold:
+   * only the scrubber and peers see the damage. Calls and restarts meet damage in the fault `disk-rotten`.
+   */
+  damageColdRow(random: Random): boolean {
+    const rows = [...(this.#newest?.rows ?? [])].filter(([, bytes]) => bytes.length > 0)
+    if (rows.length === 0) return false
+    const pages = rows.filter(([id]) => parseActorRowId(id)?.type === PAGE_TYPE)
+    const [, bytes] = random.pick(pages.length > 0 ? pages : rows)
+    this.#rotten.set(bytes, withFlippedBit(bytes, random))
+    return true
+  }
+
+  undoColdDamage(): void {
+    this.#rotten = new WeakMap()
+  }
+
+  /** Whether the newest checkpoint still has a row that `damageColdRow` has damaged. */
+  get hasColdDamage(): boolean {
+    return this.#newest?.rows.values().some((bytes) => this.#rotten.has(bytes)) === true
+  }
+
+  manifest(seq: number): ReturnType<CheckpointTransferSource["manifest"]> {
+    const kept = this.#at(seq)
     if (kept === undefined) return undefined
     const buckets = [...EMPTY_BUCKETS]
     for (const [index, digest] of kept.buckets) buckets[index] = digest
@@ -161,10 +225,15 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   }
 
   bucket(seq: number, index: number): ReadonlyMap<string, Uint8Array> {
-    this.#readAtMs.set(seq, this.#schedule.nowMs)
-    const kept = this.#checkpoints.find((checkpoint) => checkpoint.seq === seq)
+    const kept = this.#at(seq)
+    if (kept === undefined) return new Map()
+    const ids = this.#idsByBucket.get(kept) ?? Map.groupBy(kept.rows.keys(), (id) => this.#bucketOf(id))
+    this.#idsByBucket.set(kept, ids)
     const rows = new Map<string, Uint8Array>()
-    for (const [id, bytes] of kept?.rows ?? []) if (this.#bucketOf(id) === index) rows.set(id, bytes)
+    for (const id of ids.get(index) ?? []) {
+      const bytes = kept.rows.get(id)
+      if (bytes !== undefined) rows.set(id, this.#rotten.get(bytes) ?? bytes)
+    }
     return rows
   }
 
@@ -292,10 +361,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     const rows = [...(this.#newest?.rows ?? [])]
     if (rows.length === 0) return
     const [id, bytes] = this.#random.pick(rows)
-    const rotten = Buffer.from(bytes)
-    const at = this.#random.integer(0, Math.max(0, rotten.length - 1))
-    rotten[at] = (rotten[at] ?? 0) ^ (1 << this.#random.integer(0, 7))
-    this.#newest?.rows.set(id, rotten)
+    this.#newest?.rows.set(id, withFlippedBit(bytes, this.#random))
   }
 
   /** Takes a backup of the disk, for `rollBack`. */
@@ -356,6 +422,13 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     const oldest = all.findLastIndex((checkpoint) => checkpoint.seq <= this.#floor)
     this.#checkpoints = all.slice(Math.max(0, oldest))
   }
+}
+
+function withFlippedBit(bytes: Uint8Array, random: Random): Uint8Array {
+  const rotten = Buffer.from(bytes)
+  const at = random.integer(0, Math.max(0, rotten.length - 1))
+  rotten[at] = (rotten[at] ?? 0) ^ (1 << random.integer(0, 7))
+  return rotten
 }
 
 const RECENT_READ_MS = 1000

@@ -80,8 +80,8 @@ export interface SimulatedReplicaHooks {
    * Without this hook, packets are lost and lookups fail.
    */
   toChannels?(output: ChannelOutput): void
-  /** Overrides how the replica serves a checkpoint to a peer, for example to corrupt it. */
-  serve?(disk: CheckpointTransferSource, request: TransferRequest): ReadonlyArray<TransferReply>
+  /** Overrides how the replica serves a checkpoint to a peer, for example to corrupt it. Undefined means as usual. */
+  serve?(disk: CheckpointTransferSource, request: TransferRequest): ReadonlyArray<TransferReply> | undefined
 }
 
 export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
@@ -106,6 +106,8 @@ export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
     | "tags"
   >
   readonly disk: SimulatedDisk
+  /** The pause before each pass of the scrubber. Without it, only what the replica serves is verified. */
+  readonly scrubRestMs?: number | undefined
   readonly effects: SimulatedEffectRunner
   readonly random: Random
   /**

@@ -1,6 +1,8 @@
 import { type Entry, invariant, Malformed, type ReplicaId } from "@lockstep/core"
 import {
-  transferRepliesTo,
+  NEWEST_CHECKPOINT,
+  Scrubber,
+  type ScrubberOutput,
   type ChannelInput,
   type CheckpointChanges,
   type HaltReport,
@@ -31,6 +33,9 @@ const ATTACH_RETRY_MS = 100
  */
 const LOG_REQUEST_TIMEOUT_MS = 2000
 
+/** This rate is far above that of production, so that a pass ends within a world. */
+const SCRUB_BYTES_PER_SECOND = 16 * 1024 * 1024
+
 /** The options of a protocol instance that starts from a fetched checkpoint. */
 type Installed = Pick<AnyReplicaOptions, "takesOverAt" | "replayBytesMin">
 
@@ -53,6 +58,8 @@ export class SimulatedReplica {
   repairedAtSeq = 0
   /** Time at which the replica last applied entries or halted. */
   activeAtMs = 0
+  /** The number of times that the scrubber has reported damage, and that it has repaired all of it. */
+  readonly scrubs = { Damaged: 0, Repaired: 0 }
   /** Number of checkpoints fetched from peers. */
   transfers = 0
   /**
@@ -62,6 +69,7 @@ export class SimulatedReplica {
   isRetired: boolean
   readonly #options: SimulatedReplicaOptions
   readonly #process: SimulatedProcess
+  readonly #scrubber: Scrubber
   #protocol: ReplicaProtocol | undefined
   #clockRate = 1
   #attempt = 0
@@ -77,6 +85,15 @@ export class SimulatedReplica {
     if (!options.mode.uses.includes("log"))
       options.disk.journal.onHealth = (input) => this.#receive("the journal", () => this.#step(input))
     this.isRetired = options.hooks.isRetired === true
+    const { restore } = options.mode
+    this.#scrubber = new Scrubber({
+      replica: options.replica,
+      store: options.disk,
+      status: () => this.#protocol?.status,
+      rootOf: restore && ((header) => restore.read(header).root),
+      bytesPerSecond: () => SCRUB_BYTES_PER_SECOND,
+      restMs: options.scrubRestMs ?? Infinity,
+    })
     this.start()
   }
 
@@ -144,6 +161,7 @@ export class SimulatedReplica {
   ): ReplicaProtocol {
     const { mode, membership, settings, disk, replica, hooks } = this.#options
     const { state } = disk
+    this.#scrubber.reset()
     if (state === "first-start") disk.state = "intact"
     return mode.replica({
       ...membership,
@@ -151,6 +169,7 @@ export class SimulatedReplica {
       replica,
       callers: "unrestricted",
       shelf: disk,
+      storeDamage: () => this.#scrubber.fatalDamage,
       disk: state,
       ...(state === "lost" && disk.diskLoss && { diskLoss: disk.diskLoss }),
       ...hooks.onStart(from?.restore?.header),
@@ -461,6 +480,7 @@ export class SimulatedReplica {
         if (this.#consumer !== undefined && !network.isCut("log", this.replica))
           this.#lastContactAtMs = Math.max(this.#lastContactAtMs, this.#consumer.lastContactAtMs())
         this.#step({ _tag: "Tick" })
+        this.#carryOutScrub(this.#scrubber.tick(this.#now().monotonicMs))
         if (this.#consumer !== undefined && schedule.nowMs - this.#lastContactAtMs > SILENCE_MS_MAX)
           this.#reattach()
       }
@@ -472,12 +492,23 @@ export class SimulatedReplica {
   serve(request: TransferRequest): ReadonlyArray<TransferReply> {
     if (!this.isUp) return []
     const { disk, hooks } = this.#options
-    return hooks.serve?.(disk, request) ?? [...transferRepliesTo(disk, request)]
+    if (request.seq !== NEWEST_CHECKPOINT) disk.noteRead(request.seq)
+    return hooks.serve?.(disk, request) ?? this.#scrubber.serve(request)
+  }
+
+  #carryOutScrub(outputs: ReadonlyArray<ScrubberOutput>): void {
+    for (const output of outputs)
+      if (output._tag === "Request") this.emit(output)
+      else if (output._tag === "Checkpoint") this.#step({ _tag: "Checkpoint", reason: "backup" })
+      else this.scrubs[output._tag]++
   }
 
   /** Delivers a peer's reply to a checkpoint request. */
   answer(from: ReplicaId, answer: TransferReply): void {
-    this.#receive("answer", () => this.#step({ _tag: "Answer", from, answer }))
+    this.#receive("answer", () => {
+      if (!("seq" in answer) || answer.seq !== NEWEST_CHECKPOINT) this.#step({ _tag: "Answer", from, answer })
+      else this.#carryOutScrub(this.#scrubber.handleReply(from, answer))
+    })
   }
 
   #install({ checkpoint, takesOverAt }: ReplicaOutput & { readonly _tag: "Install" }): void {

@@ -3,6 +3,7 @@ import type { RuleFailure, CheckReport } from "../checkers/check-report.ts"
 import type { Operation } from "../checkers/history.ts"
 import { generateScenario, SIMULATED_MODES, simulatedModeOf } from "../modes/index.ts"
 import type { Scenario, ScenarioConstraints } from "../scenario/scenario.ts"
+import { findUnrepairedDamage } from "../simulator/cold-damage.ts"
 import { Simulation } from "../simulator/simulation.ts"
 import type { World } from "../simulator/world.ts"
 import { TABLE_WORKLOADS } from "../workloads/tables.ts"
@@ -41,6 +42,7 @@ export function runScenario(
     "a stored checkpoint has exactly the pages of its actors",
     worlds.flatMap(({ disks }) => disks.flatMap(({ pages }) => pages?.faults ?? [])),
   )
+  findings.report("a replica repairs the damage in its checkpoint", worlds.flatMap(findUnrepairedDamage))
   const report = mode.check(simulation.modeRun)
   const judgement = { ...report, failures: [...findings.failures, ...report.failures] }
   return {
@@ -80,11 +82,12 @@ function faultCountsOf(worlds: ReadonlyArray<World>): Readonly<Record<string, nu
   const count = (kind: string, times = 1): void => {
     if (times > 0) counts[kind] = (counts[kind] ?? 0) + times
   }
-  for (const { scenario, faults, network, operator } of worlds) {
+  for (const { scenario, faults, network, operator, replicas } of worlds) {
     const { changes, brokenLog } = scenario
     for (const [kind, times] of Object.entries(faults)) count(kind, times)
     for (const { kind } of changes) count(`membership: ${kind}`)
     if (brokenLog !== undefined) count(`log: ${brokenLog.kind}`)
+    for (const { scrubs } of replicas) count("page: repaired by the scrubber", scrubs.Repaired)
     count("message lost", network.counts.lost)
     count("message doubled", network.counts.doubled)
     count("message cut off", network.counts.cut)

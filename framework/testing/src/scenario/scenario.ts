@@ -80,6 +80,8 @@ export interface Scenario {
   readonly spanMs?: number
   /** If true, the classes have tables, and the pages of every stored checkpoint are checked. */
   readonly hasTables?: boolean
+  /** The times at which a bit flips in a stored row that no call reads. They come on top of the tolerated faults. */
+  readonly coldDamageAtMs?: ReadonlyArray<number>
   /** If true, the accounts of a group that splits run transactions. */
   readonly hasTransactions?: boolean
   /** Default: the only partition of the group `simulated`. */

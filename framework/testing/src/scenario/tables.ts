@@ -9,11 +9,19 @@ export function tableWorkloadNameOf(seed: number): string {
 
 /** Completes a scenario whose workload has tables. */
 export function withTables(scenario: Scenario): Scenario {
-  const tabled = maybeDamageLivePage({ ...scenario, hasTables: true })
+  const tabled = maybeDamageColdPages(maybeDamageLivePage({ ...scenario, hasTables: true }))
   if (tabled.workload !== "tables-spoiled") return tabled
   // The oracle executes a refused call. It would add its build to later results, and miscount a session's bytes.
   if ("rollout" in tabled && tabled.rollout !== undefined) return { ...tabled, workload: "tables" }
   return { ...tabled, sessionLimits: { ...tabled.sessionLimits, answerBytesMax: 2 ** 24 } }
+}
+
+function maybeDamageColdPages(scenario: Scenario): Scenario {
+  const { seed, durationMs, purpose, brokenLog } = scenario
+  const random = new Random(`cold pages ${seed}`)
+  if (purpose !== "survive" || brokenLog !== undefined || "groups" in scenario || !random.chance(0.6))
+    return scenario
+  return { ...scenario, coldDamageAtMs: Array.from({ length: 4 }, () => random.real() * durationMs) }
 }
 
 /**

@@ -2,6 +2,7 @@ import { stopGracefully } from "../cluster/graceful-stop.ts"
 import type { SimulatedDisk } from "../cluster/disk.ts"
 import { type Fault, LOG_AND_CLIENT_FAULTS, SICKNESS_FAULTS } from "../scenario/faults.ts"
 import { REMOUNT_MS, UNMOUNTED_FAULT } from "../scenario/unmounted-disks.ts"
+import { scheduleColdDamage } from "./cold-damage.ts"
 import type { ApplyFault, ModeSpecificRunHooks } from "./mode.ts"
 import type { Random } from "../scheduler/random.ts"
 import type { SimulatedReplica } from "../cluster/replica.ts"
@@ -43,6 +44,7 @@ export class Nemesis {
     for (const change of scenario.changes)
       schedule.after(change.atMs, `an operator: ${change.kind}`, () => operator.change(change))
     this.#mode.schedule?.()
+    scheduleColdDamage(this.#world)
     const { brokenLog } = scenario
     if (brokenLog !== undefined)
       schedule.after(brokenLog.atMs, `the log: ${brokenLog.kind}`, () => this.#breakLog())

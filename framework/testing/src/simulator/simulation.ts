@@ -13,6 +13,7 @@ import { SimulatedEffectRunner } from "../cluster/effect-runner.ts"
 import { SimulatedLog } from "../cluster/log.ts"
 import type { ModeSpecificRunHooks, SimulatedMode } from "./mode.ts"
 import { stubTracingObserver } from "../cluster/command-trace.ts"
+import { SCRUB_REST_MS } from "./cold-damage.ts"
 import { Nemesis } from "./nemesis.ts"
 import { SimulatedNetwork } from "../cluster/network.ts"
 import { SimulatedOperator } from "../cluster/operator.ts"
@@ -216,6 +217,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
         }),
       },
       disk,
+      scrubRestMs: scenario.coldDamageAtMs && SCRUB_REST_MS,
       effects: this.#effectRunner(index),
       random: random.fork(replica),
       generateClockRate: (own) => modeRun.generateClockRate(own),

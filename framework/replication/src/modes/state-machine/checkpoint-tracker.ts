@@ -200,6 +200,11 @@ export class CheckpointTracker {
     return this.#lastSeq
   }
 
+  /** See `ReplicaStatus.storedShard`. */
+  get storedShard(): Checkpointer["storedShard"] | undefined {
+    return this.#shards === 0 ? undefined : this.#checkpointer.storedShard
+  }
+
   /** Whether a checkpoint is in progress. */
   get isTaking(): boolean {
     return this.#partial !== undefined

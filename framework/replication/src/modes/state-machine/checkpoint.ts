@@ -29,7 +29,12 @@ import {
   versionedStruct,
 } from "@lockstep/core/codec"
 import type { OutboxRowChange } from "../../outbox/row-store.ts"
-import type { Checkpoint, CheckpointChanges, CheckpointReader } from "../../protocol/checkpoint.ts"
+import type {
+  Checkpoint,
+  CheckpointChanges,
+  CheckpointReader,
+  StagedBucket,
+} from "../../protocol/checkpoint.ts"
 import type { RateLimiterSnapshot } from "../../replica/caller-rate-limiter.ts"
 import { unlessDeleted } from "../../storage/dirty-rows.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
@@ -91,6 +96,8 @@ export class Checkpointer {
   readonly #shards: CheckpointShards | undefined
   /** Changed rows of the checkpoint in progress; undefined for a deleted row. */
   #rows = new Map<string, Uint8Array | undefined>()
+  /** The position of the last checkpoint that has been handed to the disk. */
+  #takenSeq: number | undefined
 
   /**
    * If an erasure code is given as `coding`, each checkpoint stores only this replica's shards instead of the
@@ -104,6 +111,10 @@ export class Checkpointer {
   get shardedRows(): StoredRowIds | undefined {
     return this.#shards
   }
+
+  /** See `ReplicaStatus.storedShard`. */
+  readonly storedShard = (seq: number, index: number): StagedBucket | undefined =>
+    seq === this.#takenSeq ? this.#shards?.stored(index) : undefined
 
   /**
    * Adds changed rows to the checkpoint in progress. Each row must hold the value that it had at the
@@ -147,6 +158,7 @@ export class Checkpointer {
     const buckets = this.#tree.takeChanges()
     const header = encodeCheckpointHeader({ ...position, root: this.#tree.root() })
     const kept = this.#shards?.take(rows, slot) ?? rows
+    this.#takenSeq = position.seq
     return { seq: position.seq, header, state: digest(header), rows: kept, buckets }
   }
 
@@ -206,7 +218,8 @@ export class Checkpointer {
     const { header } = checkpoint
     const buckets = new Map(this.#tree.bucketDigests().entries())
     const rows = this.#shards.takeAll(slot)
-    return { seq: decodeCheckpointHeader(header).seq, header, state: digest(header), rows, buckets }
+    const seq = (this.#takenSeq = decodeCheckpointHeader(header).seq)
+    return { seq, header, state: digest(header), rows, buckets }
   }
 
   /**

@@ -190,6 +190,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       messaging: messaging && (() => messaging.view),
       split: this.#state.executes ? this.#splitView : undefined,
       stored: () => actors,
+      storedShard: this.#checkpoints.storedShard,
       stateDigest: () => (messaging ? digest(actors.digest() + messaging.outbox.digest()) : actors.digest()),
     }
   }
@@ -388,6 +389,8 @@ export class StateMachineReplica implements ReplicaProtocol {
         this.#cutover.leave()
         break
       case "Tick": {
+        const damage = this.#options.storeDamage?.()
+        if (damage !== undefined) return this.#rejoin(outputs, "store-damaged", damage)
         this.#persists.flush(outputs)
         this.#reads.tick()
         this.#state.secret.tick()
@@ -556,7 +559,8 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (input._tag === "Entries") transfer.read(input.entries)
     else if (input._tag === "Answer") {
       const { staged, asks } = transfer.handleReply(input.from, input.answer)
-      if (staged !== undefined) outputs.push({ _tag: "Stage", bucket: staged })
+      const supersedes = transfer.takesOverAt === undefined // a takeover may read this replica's own checkpoint
+      if (staged !== undefined) outputs.push({ _tag: "Stage", bucket: staged, supersedes })
       outputs.push(...asks)
     } else if (input._tag === "Tick") {
       outputs.push(...transfer.tick())

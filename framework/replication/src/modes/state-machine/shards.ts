@@ -6,6 +6,7 @@ import {
   shardRowId,
   shardIndexOfRowId,
 } from "../../storage/bucket.ts"
+import type { StagedBucket } from "../../protocol/checkpoint.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
 
 /** The shard index of a replica that stores no shard. */
@@ -77,6 +78,13 @@ export class CheckpointShards {
         rows.set(shardRowId(index, other), undefined)
     for (const [id, bytes] of this.take(new Map(), slot)) rows.set(id, bytes)
     return rows
+  }
+
+  /** Returns the rows that this replica stores of one bucket of the last checkpoint, and the whole bucket's digest. */
+  stored(index: number): StagedBucket {
+    const rows = this.#buckets.get(index) ?? new Map()
+    const shard = rows.size === 0 ? undefined : this.#shard(index, this.#slot)
+    return { digest: bucketDigest(rows), rows: new Map(shard && [[shardRowId(index, this.#slot), shard]]) }
   }
 
   /**

@@ -17,7 +17,7 @@ import { CheckpointCertificateScanner } from "./checkpoint-certificate-scanner.t
 import type { SchemaTracker } from "./schema-tracker.ts"
 import { decodeCheckpointHeader } from "./checkpoint.ts"
 import type { CheckpointPolicy } from "./checkpoint-tracker.ts"
-import { PeerDownloadProgress } from "./transfer-peer.ts"
+import { PeerDownloadProgress } from "../../storage/transfer-peer.ts"
 import { CheckpointShards } from "./shards.ts"
 import { cannotCatchUpMessage } from "../../replica/left-behind.ts"
 import type { StableCheckpoint } from "./attestation-tally.ts"

@@ -152,8 +152,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
       },
       onEntriesRead: (status) => this.#compare(index, status),
       serve: (disk, request) => {
-        const answers = [...transferRepliesTo(liar?.forgeCheckpoints(disk) ?? disk, request)]
-        return liar?.distortAnswers(answers) ?? answers
+        return liar?.distortAnswers([...transferRepliesTo(liar.forgeCheckpoints(disk), request)])
       },
     }
   }

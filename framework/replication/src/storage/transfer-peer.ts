@@ -1,5 +1,5 @@
-import type { BucketRequest } from "../../protocol/checkpoint.ts"
-import { PartAssembler } from "../../wire/part-assembler.ts"
+import type { BucketRequest } from "../protocol/checkpoint.ts"
+import { PartAssembler } from "../wire/part-assembler.ts"
 
 /** Ticks without data from a peer before the request is resent, in case a reply was lost. */
 const REQUEST_RETRY_TICKS = 2
