@@ -135,6 +135,7 @@ export type {
   TransferReply,
   TransferRequest,
 } from "./protocol/checkpoint.ts"
+export { DELETED_ROWS_MIN } from "./protocol/checkpoint.ts"
 export {
   type ClassContract,
   type ClassLocation,

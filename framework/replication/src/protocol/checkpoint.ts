@@ -9,6 +9,11 @@ export const COMMANDS_BETWEEN_CHECKPOINTS_MAX = 250_000
 /** The weight of a changed page among those commands. A state machine thus checkpoints about 32 MB of pages at most. */
 export const COMMANDS_PER_PAGE = 30
 /**
+ * A quiet partition takes a checkpoint once this many rows may have been deleted, and then prunes them. Its files
+ * could otherwise stay large for ever.
+ */
+export const DELETED_ROWS_MIN = 32
+/**
  * Approximate number of bytes that an entry occupies in the log in addition to its payload and its writer's
  * name.
  */

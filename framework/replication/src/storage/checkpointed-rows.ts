@@ -24,6 +24,7 @@ import {
   CHECKPOINT_ROWS_PER_STEP,
   type CheckpointChanges,
   type CheckpointIndex,
+  DELETED_ROWS_MIN,
   LOW_MEMORY_SPEEDUP,
 } from "../protocol/checkpoint.ts"
 import type { ReplicaOptions } from "../protocol/mode.ts"
@@ -43,6 +44,8 @@ const LOG_ENTRIES_MAX = 10_000
  * takes a new checkpoint.
  */
 const PERSIST_TIMEOUT_TICKS = 40
+/** The checkpoints that free the space of deleted rows begin this many ticks after the last deletion or checkpoint. */
+const QUIET_TICKS = 100
 /** Default number of committed records between checkpoints. */
 const CHECKPOINT_EVERY = 1000
 /** Moving this many stored rows to the cache takes a few milliseconds. */
@@ -94,6 +97,9 @@ export class CheckpointedRows {
   #commands = 0
   #bytes = 0
   #logBytes = 0
+  /** The rows deleted since the last checkpoint began, and before that. The disk keeps the last two checkpoints. */
+  #deleted = { recent: 0, earlier: 0 }
+  #quietTicks = 0
   #partial: IncrementalCheckpoint | undefined
   /** The remaining steps that move the rows of the last stored checkpoint to the cache. */
   #releasing: ReturnType<DirtyRows["release"]> | undefined
@@ -266,11 +272,17 @@ export class CheckpointedRows {
     const exists = bytes !== undefined && this.#isActor(id, bytes)
     this.#tombstones.update(id, bytes)
     if (exists && !existed) this.#addActor(id)
-    else if (existed && !exists) this.#keys.remove(id)
+    else if (existed && !exists) this.#removeActor(id)
     if (exists !== existed && !isPageRowId(id)) this.#actors += exists ? 1 : -1
     if (this.#options.shelf !== undefined || unlessDeleted(bytes) !== undefined) return
     this.#tree.delete(id)
     this.#rows.forget(id)
+  }
+
+  #removeActor(id: string): void {
+    this.#keys.remove(id)
+    this.#deleted.recent++
+    this.#quietTicks = 0
   }
 
   #addActor(id: string): void {
@@ -317,7 +329,8 @@ export class CheckpointedRows {
     this.#buckets = new Map()
     this.#partial = new IncrementalCheckpoint({ position, rows, buckets, tree, seal })
     this.#taken = extent
-    this.#commands = this.#bytes = this.#logBytes = 0
+    this.#commands = this.#bytes = this.#logBytes = this.#quietTicks = 0
+    this.#deleted = { recent: 0, earlier: this.#deleted.recent }
     this.#unpersisted = [...this.#unpersisted, extent]
     this.#isPersisting = true
     this.wantsCheckpoint = false
@@ -389,6 +402,9 @@ export class CheckpointedRows {
   tick(): void {
     const damage = this.#options.storeDamage?.()
     if (damage !== undefined) throw new StoreDamaged(damage)
+    const { recent, earlier } = this.#deleted
+    if (++this.#quietTicks === QUIET_TICKS && Math.max(recent, earlier) >= DELETED_ROWS_MIN)
+      this.wantsCheckpoint = true
     if (this.#partial !== undefined || !this.#isPersisting || ++this.#waited < PERSIST_TIMEOUT_TICKS) return
     this.#isPersisting = false
     this.wantsCheckpoint = true

@@ -1,8 +1,7 @@
+import { DELETED_ROWS_MIN } from "@lockstep/replication"
 import type { CheckpointStore } from "./store.ts"
 import { roomFor } from "./volume.ts"
 
-/** A replica prunes without a new checkpoint once this many deleted rows wait for it. */
-const PRUNABLE_ROWS_MIN = 256
 /** A file shrinks once its free pages exceed both this size and this share of its data. */
 const FREE_BYTES_MIN = 1024 * 1024
 const FREE_SHARE_MIN = 1 / 4
@@ -16,7 +15,7 @@ export function* reclaimSpace(
   store: CheckpointStore,
   { floor, lastWriteBytes }: { readonly floor: number; readonly lastWriteBytes: number },
 ): Generator<void, "rewrite" | undefined> {
-  if (store.prunableCount(floor) >= PRUNABLE_ROWS_MIN) yield* store.pruning(floor)
+  if (store.prunableCount(floor) >= DELETED_ROWS_MIN) yield* store.pruning(floor)
   const { usedBytes, freeBytes, canShrink } = store.usage
   const spareBytes = freeBytes - 2 * lastWriteBytes
   const walBytes = store.fileBytes() - usedBytes - freeBytes

@@ -22,6 +22,7 @@ import {
   COMMANDS_PER_PAGE,
   type CheckpointChanges,
   type CheckpointOutput,
+  DELETED_ROWS_MIN,
   ENTRY_OVERHEAD_BYTES,
   LOW_MEMORY_SPEEDUP,
 } from "../../protocol/checkpoint.ts"
@@ -43,6 +44,8 @@ const ATTEST_RETRY_TICKS = 4
 const URGENT_AFTER_TICKS = 2
 /** A replica on probation requests a checkpoint at this interval, because a quiet group may take none for days. */
 const PROBATION_TICKS = 20
+/** A replica requests a checkpoint this many ticks after pages have last changed, so that deleted ones leave the disk. */
+const QUIET_TICKS = 10
 
 /**
  * The quorum sizes for checkpoints, and whether replicas store checkpoints as whole copies or as
@@ -137,6 +140,9 @@ export class CheckpointTracker {
   #commands = 0
   #bytes = 0
   #attestations = 0
+  /** The pages that have changed since the last checkpoint, and the ticks since one last did. */
+  #changedPages = 0
+  #quietTicks = 0
   /** Total size, in bytes, of the log entries read since the changed actors were last serialized. */
   #bytesSinceSerialized = 0
   /**
@@ -302,6 +308,8 @@ export class CheckpointTracker {
     this.#commands += commands
     this.#bytes += bytes
     this.#batches += batches
+    this.#changedPages += changedPages
+    if (changedPages > 0) this.#quietTicks = 0
     const isDue =
       (result._tag === "EarlyCheckpoint" && result.asOf >= this.#lastSeq) ||
       this.#batches >= checkpointEveryBatches ||
@@ -314,9 +322,10 @@ export class CheckpointTracker {
     return [...complete, ...this.#mark(isReplayed, this.#rowsPerStep)]
   }
 
-  /** Whether the replica needs a checkpoint to evict its actors, or to end its probation. */
+  /** Whether the replica needs a checkpoint to evict its actors, to free its disk, or to end its probation. */
   get isNeededEarly(): boolean {
     if (this.#voter.probation === "open") return this.#probationTicks >= PROBATION_TICKS
+    if (this.#changedPages >= DELETED_ROWS_MIN && this.#quietTicks >= QUIET_TICKS) return true
     const loaded = this.#changes?.loaded ?? 0
     return this.#mayEvict && loaded > 0 && loaded >= this.#headroom
   }
@@ -384,7 +393,7 @@ export class CheckpointTracker {
     const position = this.#state.header
     invariant(position.seq >= this.#lastSeq, "checkpoints begin in the order of the log")
     this.#markedAt = this.#lastSeq = position.seq
-    this.#requestTicks = 0
+    this.#requestTicks = this.#changedPages = 0
     this.#batches = this.#commands = this.#bytes = this.#bytesSinceSerialized = this.#attestations = 0
     const before = this.#takeRows(Number.POSITIVE_INFINITY)
     invariant(
@@ -521,6 +530,7 @@ export class CheckpointTracker {
     { withholdsResults }: { readonly withholdsResults: boolean },
   ): Uint8Array | undefined {
     if (this.#requestTicks > 0) this.#requestTicks--
+    this.#quietTicks++
     if (this.#voter.probation === "open" && this.#changes !== undefined) this.#probationTicks++
     const [last] = [...this.#taken.keys()].slice(-1)
     if (last === undefined) return undefined
