@@ -9,6 +9,9 @@ import { GroupClient } from "./group-client.ts"
 import type { PartitionClient } from "./partition-client.ts"
 import { InheritedSession } from "./session.ts"
 
+/** An import resumes every call whose outcome is unknown, and all of its batches may time out together. */
+const UNDECIDED_BATCHES_MAX = 4096
+
 /** Sends the operator's calls to the actors of one class. They take the path of any other command. */
 export class OperatorClient implements Disposable {
   readonly #client: GroupClient
@@ -23,7 +26,7 @@ export class OperatorClient implements Disposable {
     this.#mode = replicationModeOf(actorClass)
     this.#client = new GroupClient(connection, group, {
       callerName: OPERATOR_CALLER,
-      limits: { ...DEFAULT_CLIENT_LIMITS, deadlineMs },
+      limits: { ...DEFAULT_CLIENT_LIMITS, deadlineMs, undecidedMax: UNDECIDED_BATCHES_MAX },
       inherited: new InheritedSession(""),
     })
   }
