@@ -31,6 +31,11 @@ it("a group whose voters all have different states is diverged, and recovers wit
     health: "diverged",
     problems: [expect.stringContaining("no quorum of partition 0's voters has the same state")],
   })
+  for (const replica of group.replicas) {
+    const ready = async () => fetch(`${String(replica.health)}/ready`)
+    await expect.poll(async () => (await ready()).status, SOON).toBe(503)
+    expect(await (await ready()).text()).toContain("Correct the nondeterministic code")
+  }
 
   await Promise.all(group.replicas.map((replica) => replica.stop()))
   const starts = group.names.map(async (name) => (await group.add(name, { env: { CODE: "first" } })).start())

@@ -151,6 +151,18 @@ describe("lockstep doctor", () => {
     ])
   })
 
+  it("gives the remedy for a partition whose voters all have different states", async () => {
+    using project = new Project({ "actors.js": ACTORS })
+    await writeManifest(project)
+    const replicas = [
+      { replica: "r0", live: true, mode: {}, partitions: [{ partition: 0, caughtUp: true, disputed: 8 }] },
+    ]
+    const survey = { ...SURVEY, silent: [], replicas } as unknown as GroupStatusSnapshot // as much as it reads
+    expect([...checkReplicaHealth(readManifest(project.path("lockstep.yaml")), survey)]).toMatchObject([
+      { found: expect.stringContaining("same state at entry 8"), remedy: expect.stringContaining("correct") },
+    ])
+  })
+
   it("says to restart a server that has turned JetStream off", async () => {
     using project = new Project({ "nats.conf": WITHOUT_JETSTREAM })
     await writeManifest(project, { log: { copies: 1, servers: [{ name: "n0", host: "localhost" }] } })

@@ -1,4 +1,8 @@
-import type { GroupStatusSnapshot, ReplicaReportWithClockSkew } from "@lockstep/operator/readers"
+import {
+  describeDispute,
+  type GroupStatusSnapshot,
+  type ReplicaReportWithClockSkew,
+} from "@lockstep/operator/readers"
 import { type PartitionReport, partitionReportIn } from "@lockstep/runtime"
 import type { Deployment } from "./deployment.ts"
 
@@ -35,6 +39,8 @@ function unreadyReasonOf(
   if (halted !== undefined) return `has halted: ${halted.detail}`
   if (onProbation) return "is on probation"
   if (!caughtUp) return waits === undefined ? "has not caught up" : `is waiting: ${waits}`
+  const dispute = describeDispute(survey, partition)
+  if (dispute !== undefined) return `reports that ${dispute.found}: ${dispute.remedy}`
   if (log?.isFull === true)
     return "reports that the group's replication log has reached its size limit (log.maxBytes)"
   if (role === "voter" && term?.inSync.some((one) => one === name) === false) return "is not in sync"

@@ -18,6 +18,8 @@ export type ReplicaEvent =
    * `detail` gives the reason. The replica continues to report its status.
    */
   | { readonly event: "waits"; readonly detail: string }
+  /** All voters have attested the checkpoint at `seq`, and no quorum of them has the same state. */
+  | { readonly event: "state-disputed"; readonly seq: number }
   /** A command threw an unexpected error. */
   | ({ readonly event: "actor-threw" } & UncaughtError)
   | ({ readonly event: "salvaged" } & Salvage)

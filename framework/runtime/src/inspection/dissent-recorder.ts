@@ -59,15 +59,21 @@ export class DissentRecorder {
     this.#status = status
   }
 
-  /** Subscribes to the notices. Returns a function that unsubscribes. */
-  listen({ connection, group, partition }: InspectedPartition): () => void {
+  /**
+   * Subscribes to the notices, and calls `onSplitVote` for a call whose votes have formed no quorum. Returns a function
+   * that unsubscribes.
+   */
+  listen({ connection, group, partition }: InspectedPartition, onSplitVote?: () => void): () => void {
     const verifier = signatureVerifierForLog(logIdentityOf(group, partition))
     const rate = new RateLimiter(NOTICES_PER_SECOND)
     return connection.subscribe(dissentNoticeSubject(group.group, partition), (subject, signed) => {
       if (signed.length > NOTICE_BYTES_MAX || !rate.take()) return
       const bytes = verifier?.verifyMessage(subject, signed, senderOf) ?? signed
       const notice = decodeDissentNotice(Buffer.from(bytes))
-      if (notice !== undefined) this.handleNotice(notice)
+      if (notice === undefined) return
+      this.handleNotice(notice)
+      // A dissent that a quorum has masked names only the dissenter's vote.
+      if (notice.votes.size > 1) onSplitVote?.()
     })
   }
 

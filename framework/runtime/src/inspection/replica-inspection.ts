@@ -43,6 +43,8 @@ interface InspectedReplica {
   readonly status: () => ReplicaStatus | undefined
   /** Returns undefined unless the replica stores whole checkpoints. */
   readonly checkpoints: () => CheckpointTransferSource | undefined
+  /** Asks the voters to compare their states soon. */
+  readonly compareStates?: () => void
 }
 
 type ActorQuestion = ActorName & { readonly table?: TableCursor | undefined }
@@ -68,6 +70,7 @@ export class ReplicaInspection {
     this.#replica = {
       status: () => (this.#isClosed ? undefined : replica.status()),
       checkpoints: () => (this.#isClosed ? undefined : replica.checkpoints()),
+      compareStates: () => (this.#isClosed ? undefined : replica.compareStates?.()),
     }
     this.#isOrdered = traits.executes !== "any"
     this.witness = traits.decides === "votes" ? new LogWitness() : undefined
@@ -87,7 +90,7 @@ export class ReplicaInspection {
     const recorder = this.witness && new DissentRecorder(this.witness, this.#evidence, this.#replica.status)
     const stops = [
       serveInspection(this.#setup, (question) => this.#answer(question)),
-      recorder?.listen(this.#setup),
+      recorder?.listen(this.#setup, this.#replica.compareStates),
     ]
     return () => {
       for (const stop of stops) stop?.()
