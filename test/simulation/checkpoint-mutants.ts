@@ -203,4 +203,23 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     seed: 15,
     seedsMax: 500,
   },
+  {
+    name: "execution-outruns-the-writer",
+    bug: "a replica executes entries however many checkpoints wait for its disk",
+    file: REPLICA,
+    find: "this.#persists.unwrittenBytes >= (this.#options.unwrittenBytesMax ?? Infinity)",
+    replace: "false",
+    seed: 0,
+    seedsMax: 500,
+  },
+  {
+    name: "primary-outruns-the-writer",
+    bug: "a primary starts commands however many changes wait for its checkpoint",
+    file: "replication/src/modes/primary-backup/store.ts",
+    find: "this.isWriterBehind || this.#history",
+    replace: "this.#history",
+    mode: "primary-backup",
+    seed: 0,
+    seedsMax: 1500,
+  },
 ]

@@ -56,6 +56,8 @@ export interface LogTail {
   readonly isReading: boolean
   /** The NATS servers that this reader avoids because their copy of the log may be damaged. */
   readonly suspects: ReadonlyArray<string>
+  /** Asks the server for further entries, if it has stopped because the reader `isBusy`. */
+  resume(): void
   /** Replaces the consumer with one that starts at the position `from()` returns. */
   reattach(): void
   /**
@@ -106,6 +108,8 @@ export function openLogTail(
      * entry that the reader has, the tail delivers the leader's copy, so that the reader sees the conflict.
      */
     readonly executedSeq?: (() => number) | undefined
+    /** Returns true while the reader holds entries that it cannot execute yet. The server then soon stops sending. */
+    readonly isBusy?: () => boolean
     /** Servers whose copy of the log should be avoided if possible. */
     readonly suspects?: ReadonlyArray<string>
   },
@@ -119,6 +123,7 @@ class PushTail implements LogTail {
   readonly #stream: string
   readonly #from: () => number
   readonly #executedSeq: (() => number) | undefined
+  readonly #isBusy: () => boolean
   readonly #handlers: LogTailHandlers
   readonly #failoverTimer: FailoverTimer
   readonly #stops: ReadonlyArray<() => void>
@@ -192,6 +197,7 @@ class PushTail implements LogTail {
     this.#stream = streamName(log.group, log.partition)
     this.#from = log.from
     this.#executedSeq = log.executedSeq
+    this.#isBusy = log.isBusy ?? (() => false)
     this.#handlers = handlers
     this.#consumers = new LogConsumerPool(connection, this.#stream, log.suspects ?? [])
     this.#servers = serverWatchOf(connection)
@@ -222,6 +228,10 @@ class PushTail implements LogTail {
 
   suspect(): void {
     if (this.#host !== undefined) this.#consumers.markSuspect(this.#host)
+  }
+
+  resume(): void {
+    this.#answerFlowControl()
   }
 
   reattach(): void {
@@ -320,9 +330,10 @@ class PushTail implements LogTail {
       const host = this.#consumer?.host
       const isCutOff = host !== undefined && ![leader, ...followers].some((one) => one?.server === host)
       if (isCutOff) this.#silentHost = host
-      // Entries that existed at the previous check should have arrived by now.
-      if (isCutOff || this.#endSeq > this.#arrivedSeq) this.reattach()
-      else this.#endSeq = lastSeq
+      // Entries that existed at the previous check should have arrived by now, unless this reader has stopped them.
+      const isStopped = this.#flowReply !== undefined && this.#isBusy()
+      if (isCutOff || (this.#endSeq > this.#arrivedSeq && !isStopped)) this.reattach()
+      else this.#endSeq = isStopped ? 0 : lastSeq
       if (this.#gate !== undefined) await this.#confirm(this.#gate, leader)
     } finally {
       this.#isCheckingEnd = false
@@ -510,12 +521,13 @@ class PushTail implements LogTail {
     this.#answerFlowControl()
   }
 
-  /** The server stops sending until it has the answer, which limits the entries that the gate holds. */
+  /** The server stops sending until it has the answer, which limits the entries that the gate and the reader hold. */
   #answerFlowControl(): void {
     const replyTo = this.#flowReply
     if (replyTo === undefined || (this.#gate?.heldCount ?? 0) > 0) return
-    this.#flowReply = undefined
     this.#deliver()
+    if (this.#isBusy()) return
+    this.#flowReply = undefined
     this.#connection.publish(replyTo, NOTHING)
   }
 }

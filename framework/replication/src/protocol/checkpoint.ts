@@ -30,6 +30,12 @@ export const LOW_MEMORY_SPEEDUP = 64
  * partition of the rows, so each digest takes longer as the number of actors grows.
  */
 export const BUCKET_DIGESTS_PER_STEP = 64
+/** The approximate memory of a row beyond its bytes: its id, its buffer object and its entry in a map. */
+export const ROW_OVERHEAD_BYTES = 256
+/** A replica that has waited this long for the checkpoint's writer is not ready, and says why. */
+export const WRITER_WAIT_MS_MAX = 5000
+export const WRITER_WAIT_REASON =
+  "it executes nothing until its disk has written a checkpoint. Free up space or repair the disk; the replica resumes automatically"
 /** Default memory budget, in bytes, for keeping actors in memory that could be reloaded from disk. */
 export const RESIDENT_ACTOR_BYTES_MAX = 256 * 1024 * 1024
 

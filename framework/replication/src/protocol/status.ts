@@ -38,6 +38,8 @@ interface CommonReplicaStatus {
    * had at the time of that start.
    */
   readonly caughtUp: boolean
+  /** The number of delivered entries that wait for the checkpoint's writer. The shell reads no further meanwhile. */
+  readonly heldEntries?: number
   /** Why the replica halted. Undefined if it has not. */
   readonly halted: HaltReport | undefined
   /**

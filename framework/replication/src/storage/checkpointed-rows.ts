@@ -26,6 +26,9 @@ import {
   type CheckpointIndex,
   DELETED_ROWS_MIN,
   LOW_MEMORY_SPEEDUP,
+  ROW_OVERHEAD_BYTES,
+  WRITER_WAIT_MS_MAX,
+  WRITER_WAIT_REASON,
 } from "../protocol/checkpoint.ts"
 import type { ReplicaOptions } from "../protocol/mode.ts"
 import { SPLIT_ROW_ID } from "../split/state.ts"
@@ -46,6 +49,8 @@ const LOG_ENTRIES_MAX = 10_000
 const PERSIST_TIMEOUT_TICKS = 40
 /** The checkpoints that free the space of deleted rows begin this many ticks after the last deletion or checkpoint. */
 const QUIET_TICKS = 100
+/** The modes that use this class tick every 50 ms. */
+const WRITER_WAIT_TICKS_MAX = WRITER_WAIT_MS_MAX / 50
 /** Default number of committed records between checkpoints. */
 const CHECKPOINT_EVERY = 1000
 /** Moving this many stored rows to the cache takes a few milliseconds. */
@@ -74,6 +79,7 @@ export class CheckpointedRows {
   wantsCheckpoint = false
   readonly #options: ReplicaOptions
   readonly #every: number
+  readonly #unwrittenBytesMax: number
   #tree = new StateTree()
   readonly #rows = new DirtyRows()
   readonly #tombstones = new TombstoneIndex()
@@ -111,10 +117,14 @@ export class CheckpointedRows {
   #isContinuePending = false
   /** Whether a checkpoint is being taken or written to disk. */
   #isPersisting = false
-  /** Checkpoints not yet confirmed on disk. There are several if the disk is slow. */
-  #unpersisted: ReadonlyArray<CheckpointedPositions> = []
+  /** The size of all records that this replica has committed. */
+  #totalBytes = 0
+  /** Checkpoints not yet confirmed on disk, each with `#totalBytes` at its start. There are several if the disk is slow. */
+  #unpersisted: ReadonlyArray<CheckpointedPositions & { readonly totalBytes: number }> = []
   /** Ticks since the last checkpoint was handed to the disk. */
   #waited = 0
+  /** Ticks in which the writer was behind, since it has last finished a checkpoint. */
+  #behindTicks = 0
   /**
    * The positions covered by the latest checkpoint on disk. `before` is the journal position of the previous
    * checkpoint.
@@ -124,6 +134,7 @@ export class CheckpointedRows {
   constructor(options: ReplicaOptions) {
     this.#options = options
     this.#every = options.checkpointEveryBatches ?? CHECKPOINT_EVERY
+    this.#unwrittenBytesMax = options.unwrittenBytesMax ?? Number.POSITIVE_INFINITY
     this.#cache = new ApproximateLruCache(
       options.actorBytesMax ?? RESIDENT_ACTOR_BYTES_MAX,
       bytesInMemory,
@@ -143,6 +154,20 @@ export class CheckpointedRows {
    */
   get lastPersisted(): CheckpointedPositions & { readonly before: number } {
     return this.#lastPersisted
+  }
+
+  /**
+   * Whether the replica must take no further changes, because enough for the next checkpoint have arrived while an
+   * earlier one is still unwritten. Changed rows leave memory only once they are written.
+   */
+  get isWriterBehind(): boolean {
+    const [oldest] = this.#unpersisted
+    return oldest !== undefined && this.#totalBytes - oldest.totalBytes >= this.#unwrittenBytesMax
+  }
+
+  /** The reason for the operator, once the writer has been behind for longer than a working disk needs. */
+  get waitReason(): string | undefined {
+    return this.isWriterBehind && this.#behindTicks > WRITER_WAIT_TICKS_MAX ? WRITER_WAIT_REASON : undefined
   }
 
   /**
@@ -298,6 +323,7 @@ export class CheckpointedRows {
   committed(commands: number, bytes: number): void {
     this.#commands += commands
     this.#bytes += bytes
+    this.#totalBytes += bytes
   }
 
   /**
@@ -331,7 +357,7 @@ export class CheckpointedRows {
     this.#taken = extent
     this.#commands = this.#bytes = this.#logBytes = this.#quietTicks = 0
     this.#deleted = { recent: 0, earlier: this.#deleted.recent }
-    this.#unpersisted = [...this.#unpersisted, extent]
+    this.#unpersisted = [...this.#unpersisted, { ...extent, totalBytes: this.#totalBytes }]
     this.#isPersisting = true
     this.wantsCheckpoint = false
     this.#partial.proceed(this.#rowsAtATime)
@@ -378,7 +404,8 @@ export class CheckpointedRows {
       this.#partial?.proceed(Number.POSITIVE_INFINITY) // an earlier attempt at this position was persisted
       this.#isPersisting = false
     }
-    this.#lastPersisted = { ...kept, before: this.#lastPersisted.position }
+    this.#lastPersisted = { position, log: kept.log, before: this.#lastPersisted.position }
+    this.#behindTicks = 0
     this.#keys.reset()
     const isLowOnMemory = this.#headroom < Infinity
     if (isLowOnMemory) this.#cache.shrink()
@@ -405,6 +432,7 @@ export class CheckpointedRows {
     const { recent, earlier } = this.#deleted
     if (++this.#quietTicks === QUIET_TICKS && Math.max(recent, earlier) >= DELETED_ROWS_MIN)
       this.wantsCheckpoint = true
+    if (this.isWriterBehind) this.#behindTicks++
     if (this.#partial !== undefined || !this.#isPersisting || ++this.#waited < PERSIST_TIMEOUT_TICKS) return
     this.#isPersisting = false
     this.wantsCheckpoint = true
@@ -426,7 +454,7 @@ export class CheckpointedRows {
     return Math.max(
       (position - this.#taken.position) / this.#every,
       this.#commands / COMMANDS_BETWEEN_CHECKPOINTS_MAX,
-      this.#bytes / checkpointEveryBytes,
+      this.#bytes / Math.min(checkpointEveryBytes, this.#unwrittenBytesMax),
       this.#logBytes / checkpointEveryBytes,
     )
   }
@@ -445,8 +473,6 @@ export class CheckpointedRows {
 function bytesInMemory(row: Uint8Array): number {
   return ROW_OVERHEAD_BYTES + row.length
 }
-
-const ROW_OVERHEAD_BYTES = 256
 
 /**
  * Copies the rows into one new buffer before they are cached. The original rows are slices of larger message

@@ -29,7 +29,12 @@ import { Seen } from "./seen.ts"
 
 const FIRST_CLIENT = ClientId(`client--${CLIENT_CAPABILITY_MARKS}`)
 
-type Setting = "checkpointEveryBatches" | "checkpointEveryBytes" | "shipments" | "sessionLimits"
+type Setting =
+  | "checkpointEveryBatches"
+  | "checkpointEveryBytes"
+  | "shipments"
+  | "sessionLimits"
+  | "unwrittenBytesMax"
 
 export interface ClusterOptions extends Partial<Pick<AnyReplicaOptions, Setting>> {
   /** Default: `Counter`. */

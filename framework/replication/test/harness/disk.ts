@@ -14,6 +14,8 @@ export class Disk {
   journal: ReadonlyArray<Written> = []
   /** If true, writes stay pending. */
   isStuck = false
+  /** If true, only the writes of checkpoints stay pending. */
+  isWriterStuck = false
   #unsynced: Array<Write> = []
 
   /** Returns a point-in-time backup. */
@@ -30,7 +32,7 @@ export class Disk {
 
   /** Completes the oldest pending write and returns the input that notifies the replica. */
   sync(): ReplicaInput | undefined {
-    const next = this.isStuck ? undefined : this.#unsynced.shift()
+    const [next] = this.isBusy ? this.#unsynced.splice(this.#nextIndex, 1) : []
     if (next === undefined) return undefined
     if (next._tag === "Journal") {
       const { from, records, write } = next
@@ -44,7 +46,11 @@ export class Disk {
   }
 
   get isBusy(): boolean {
-    return !this.isStuck && this.#unsynced.length > 0
+    return !this.isStuck && this.#nextIndex >= 0
+  }
+
+  get #nextIndex(): number {
+    return this.#unsynced.findIndex(({ _tag }) => _tag === "Journal" || !this.isWriterStuck)
   }
 
   loseUnsynced(): void {

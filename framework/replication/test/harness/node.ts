@@ -112,6 +112,11 @@ export class Node {
     if (given.length > 0) this.step({ _tag: "Entries", entries: given })
   }
 
+  /** Connects to the log again before the next read, as after a lost connection. */
+  reattach(): void {
+    this.#isAttached = false
+  }
+
   /** Completes all pending disk writes. */
   sync(): void {
     for (let done = this.disk.sync(); done !== undefined; done = this.disk.sync()) this.step(done)

@@ -16,11 +16,13 @@ import type { ClockOffsets } from "../timing/clock-offsets.ts"
 import { LogTruncator } from "./log-truncator.ts"
 
 /** Callbacks into the replica that reads the log. */
-interface LogListener {
+export interface LogListener {
   /** Returns the position from which the protocol wants to continue reading. */
   readonly from: () => number
   /** Returns the highest position that the replica has executed, also before a restart. */
   readonly executedSeq: () => number
+  /** Returns true while the protocol holds entries that it cannot execute yet. */
+  readonly isBusy: () => boolean
   readonly onInput: (input: ReplicaInput) => void
   /** Called once the consumer is attached and entries can arrive. */
   readonly onAttached: () => void
@@ -158,6 +160,11 @@ export class ReplicaLogClient {
     this.#tail = this.#openTail(this.#tail.suspects)
   }
 
+  /** Asks for further entries, once the protocol holds none. */
+  resume(): void {
+    this.#tail.resume()
+  }
+
   stopReading(): void {
     this.#tail.close()
   }
@@ -191,10 +198,10 @@ export class ReplicaLogClient {
 
   #openTail(suspects: ReadonlyArray<string> = []): LogTail {
     const { group, partition } = this.#place
-    const { from, executedSeq, onInput, onAttached, onEvent } = this.#listener
+    const { from, executedSeq, isBusy, onInput, onAttached, onEvent } = this.#listener
     return openLogTail(
       this.#connection,
-      { group, partition, from, executedSeq, suspects },
+      { group, partition, from, executedSeq, isBusy, suspects },
       {
         onLogInfo: (log) => onInput({ _tag: "Attached", ...log }),
         onAttached: ({ firstSeq, lastSeq }) => {

@@ -14,6 +14,9 @@ const ACTOR_BYTES_MAX = 256 * 1024 * 1024
  */
 const ACTOR_MEMORY_SHARE = 1 / 8
 
+/** With a lower limit, ordinary calls would wait for ordinary checkpoints. */
+const UNWRITTEN_BYTES_MIN = 4 * 1024 * 1024
+
 /**
  * Memory is low beyond this share of a limit. A checkpoint needs about as much again while it is written, and
  * V8 spends most of its time on garbage collection long before a small heap is full.
@@ -56,6 +59,11 @@ export function defaultActorBytesMax(
   const { heapBytes, containerBytes } = limits
   const bytes = containerBytes > 0 ? Math.min(heapBytes, containerBytes) : heapBytes
   return Math.min(ACTOR_BYTES_MAX, Math.floor((bytes * ACTOR_MEMORY_SHARE) / partitions))
+}
+
+/** Returns the replica option `unwrittenBytesMax`. Unwritten changes may take as much memory as the cached actors. */
+export function unwrittenBytesMaxOf(actorBytesMax = ACTOR_BYTES_MAX): number {
+  return Math.max(UNWRITTEN_BYTES_MIN, actorBytesMax)
 }
 
 /** The memory that this process uses, including garbage. */

@@ -104,6 +104,7 @@ export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
     | "replayBytesMin"
     | "sessionLimits"
     | "tags"
+    | "unwrittenBytesMax"
   >
   readonly disk: SimulatedDisk
   /** The pause before each pass of the scrubber. Without it, only what the replica serves is verified. */

@@ -19,6 +19,7 @@ import {
 import type { EffectRequest } from "../workloads/workload.ts"
 import type { SimulatedLog } from "./log.ts"
 import { SimulatedProcess } from "./process.ts"
+import { SlowWriter } from "./slow-writer.ts"
 import type { SimulatedReplicaOptions } from "./replica-environment.ts"
 
 /**
@@ -71,6 +72,8 @@ export class SimulatedReplica {
   readonly #process: SimulatedProcess
   readonly #scrubber: Scrubber
   #protocol: ReplicaProtocol | undefined
+  /** Set in worlds with slow writers. Each protocol instance has its own. */
+  #writer: SlowWriter | undefined
   #clockRate = 1
   #attempt = 0
   #consumer: ReturnType<SimulatedLog["read"]> | undefined
@@ -162,6 +165,9 @@ export class SimulatedReplica {
     const { mode, membership, settings, disk, replica, hooks } = this.#options
     const { state } = disk
     this.#scrubber.reset()
+    const { unwrittenBytesMax: bytesMax } = settings
+    if (bytesMax !== undefined)
+      this.#writer = new SlowWriter(this.#options.schedule, this.#options.random, bytesMax)
     if (state === "first-start") disk.state = "intact"
     return mode.replica({
       ...membership,
@@ -250,17 +256,21 @@ export class SimulatedReplica {
     if (this.#protocol === undefined || this.failure !== undefined) return
     const { hooks } = this.#options
     try {
+      const [writer, { decides }] = [this.#writer, this.#options.mode.traits]
+      const applied = writer && decides === "votes" ? this.#protocol.status.applied : Infinity
       const outputs = hooks.step(this.#protocol, input, this.#now())
+      if (applied < Infinity && this.#protocol.status.applied > applied) writer?.checkExecution()
       const end = outputs.findIndex(({ _tag }) => ENDING_OUTPUTS.has(_tag))
       const isLast = end < 0 || outputs.slice(end + 1).every(({ _tag }) => _tag === "Report")
       invariant(isLast, "only reports follow an output that ends a protocol instance")
       if (input._tag === "Attached") {
-        const { applied, caughtUp, halted } = this.#protocol.status
+        const { applied: seq, caughtUp, halted } = this.#protocol.status
         const isReady = caughtUp && halted === undefined
-        invariant(!isReady || applied <= input.lastSeq, "a replica that is ahead of the log is not ready")
+        invariant(!isReady || seq <= input.lastSeq, "a replica that is ahead of the log is not ready")
       }
       for (const output of outputs) {
         hooks.onOutput?.(output)
+        if (decides === "primary") writer?.checkOutput(output)
         this.emit(output)
       }
     } catch (cause) {
@@ -425,6 +435,12 @@ export class SimulatedReplica {
   }
 
   #persist(changes: CheckpointChanges): void {
+    const [writer, protocol] = [this.#writer, this.#protocol]
+    if (writer === undefined) return this.#write(changes)
+    writer.delay(changes, () => protocol === this.#protocol && this.#write(changes))
+  }
+
+  #write(changes: CheckpointChanges): void {
     const { disk } = this.#options
     const { incarnation } = this.#process
     disk.write(changes, () => {

@@ -27,6 +27,9 @@ import { CALLS_AFTER_HEALING } from "../checkers/tail.ts"
 import { definitionsOf, type Workload } from "../workloads/workload.ts"
 import type { BrokenLogSnapshot, PhasedWorld } from "./world.ts"
 
+/** The share of the worlds in which all replicas write their checkpoints slowly, so that execution waits for them. */
+const SLOW_WRITERS_SHARE = 0.15
+
 /** Virtual time that callers get to complete their calls after the last fault. */
 const HEALING_MS = 60_000
 /** Default quiet period at the end of a run, long enough for the slowest message to arrive. */
@@ -212,6 +215,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
             EFFECTIVELY_UNLIMITED,
             EFFECTIVELY_UNLIMITED,
           ]),
+          ...(new Random(`writers ${seed}`).chance(SLOW_WRITERS_SHARE) && { unwrittenBytesMax: 1000 }),
           replayBytesMin: new Random(`shortcut ${seed}`).chance(0.4) ? 0 : undefined,
           checkpointRows: new Random(`rows ${seed}/${index}`).pick([1, 3, EFFECTIVELY_UNLIMITED]),
         }),

@@ -74,6 +74,16 @@ export class ReplicaStore {
     return this.#position
   }
 
+  /** See `CheckpointedRows.isWriterBehind`. */
+  get isWriterBehind(): boolean {
+    return this.#rows.isWriterBehind
+  }
+
+  /** See `CheckpointedRows.waitReason`. */
+  get waitReason(): string | undefined {
+    return this.#rows.waitReason
+  }
+
   get actors(): number {
     return this.#actors
   }

@@ -134,6 +134,16 @@ export class ReplicaStore {
     return this.#synced
   }
 
+  /** See `CheckpointedRows.isWriterBehind`. */
+  get isWriterBehind(): boolean {
+    return this.#rows.isWriterBehind
+  }
+
+  /** See `CheckpointedRows.waitReason`. */
+  get waitReason(): string | undefined {
+    return this.#rows.waitReason
+  }
+
   get actors(): number {
     return this.#rows.actors
   }

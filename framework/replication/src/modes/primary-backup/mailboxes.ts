@@ -7,7 +7,7 @@ import { actorRowId } from "../../storage/row.ts"
 import { type HandlerAttempts } from "./handler-attempts.ts"
 
 /** Maximum number of messages in one execution, and so in one record. */
-const RUN_MESSAGES_MAX = 256
+export const RUN_MESSAGES_MAX = 256
 
 /** Approximate limit on the size of the arguments in one execution. */
 const RUN_BYTES_MAX = 1024 * 1024

@@ -36,6 +36,7 @@ export class RecordHistory {
   #before: number
   #records: Array<Slot> = []
   #spans: ReadonlyArray<TermPositionRange>
+  #unsettledBytes = 0
 
   /**
    * Creates an empty history that starts after position `before`. `spans` gives the terms of the records up
@@ -59,6 +60,11 @@ export class RecordHistory {
   /** The position of the first record in memory, or of the next record if none is in memory. */
   get first(): number {
     return this.#before + 1
+  }
+
+  /** The size of the records that are not committed yet. */
+  get unsettledBytes(): number {
+    return this.#unsettledBytes
   }
 
   get spans(): ReadonlyArray<TermPositionRange> {
@@ -97,6 +103,7 @@ export class RecordHistory {
     if (kept?.record === undefined) return undefined
     const { record, bytes } = kept
     kept.record = undefined
+    this.#unsettledBytes -= bytes.length
     return { record, bytes }
   }
 
@@ -108,6 +115,7 @@ export class RecordHistory {
       "a journal record's election term must not be lower than the previous record's term",
     )
     this.#records.push({ record, bytes })
+    this.#unsettledBytes += bytes.length
     const kept = this.lastTerm === term ? this.#spans.slice(0, -1) : this.#spans.slice(1 - SPANS_MAX)
     this.#spans = [...kept, { term, last: position }]
   }
@@ -135,7 +143,8 @@ export class RecordHistory {
   /** Discards all records after `position`. */
   truncate(position: number): void {
     invariant(position >= this.#before, "checkpointed records must not be truncated")
-    this.#records.length = Math.min(this.#records.length, position - this.#before)
+    for (const { bytes } of this.#records.splice(position - this.#before))
+      this.#unsettledBytes -= bytes.length
     this.#spans = this.spansUpTo(position)
   }
 

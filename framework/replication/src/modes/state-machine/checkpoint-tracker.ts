@@ -424,10 +424,10 @@ export class CheckpointTracker {
 
   /**
    * Whether the replica should emit a `Continue` output to schedule the next step of the checkpoint in
-   * progress. After returning true, returns false until `proceed()` is called.
+   * progress, or `"always"` for work of its own. After returning true, returns false until `proceed()` is called.
    */
-  needsContinue(): boolean {
-    if (this.#partial === undefined || this.#isContinuePending) return false
+  needsContinue(when: "while-taking" | "always" = "while-taking"): boolean {
+    if ((this.#partial === undefined && when !== "always") || this.#isContinuePending) return false
     return (this.#isContinuePending = true)
   }
 

@@ -20,6 +20,7 @@ import { restoreReplica } from "./startup.ts"
 import { type AttestationComparison, type CheckpointPolicy, CheckpointTracker } from "./checkpoint-tracker.ts"
 import type { VotePayloadMode, Voter } from "./voter.ts"
 import { LogCursor, type LogViolation } from "../../replica/log-cursor.ts"
+import { HeldEntries } from "./held-entries.ts"
 import { PersistQueue } from "./persist-queue.ts"
 import { PeerGossip } from "./peer-gossip.ts"
 import { StateTransfer } from "./state-transfer.ts"
@@ -89,6 +90,7 @@ export class StateMachineReplica implements ReplicaProtocol {
    * would go on from that state. It still writes erasure-coded shards, from which no replica restarts.
    */
   readonly #persists = new PersistQueue(() => this.#state.unrecorded.isAwaited && !this.#holding.coding)
+  readonly #held = new HeldEntries()
   readonly #verdicts: VerdictVoter
   /** Undefined without a watchdog. */
   readonly #quarantines: QuarantineRequester | undefined
@@ -150,10 +152,12 @@ export class StateMachineReplica implements ReplicaProtocol {
       applied,
       chain,
       from: phase._tag === "Transferring" ? phase.transfer.from : Math.max(1, this.#cursor.seq),
+      heldEntries: this.#held.count,
       caughtUp:
         (phase._tag === "Following" || phase._tag === "Halted") &&
         schema.waitReason === undefined &&
         this.#cursor.waitReason === undefined &&
+        this.#held.waitReasonAt(this.#nowMs) === undefined &&
         !unrecorded.isAwaited &&
         // A replica on probation announces no build, and no peer waits for it.
         (this.#cutover.isReadyAs(this.#voter.role) || this.#voter.probation === "open") &&
@@ -230,6 +234,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (phase._tag === "Halted" && input._tag === "Peer")
       this.#handleReportAfterHalt(phase.report, input.from, input.bytes, outputs)
     if (phase._tag === "Halted" || phase._tag === "Replaced") return outputs
+    if (input._tag === "Persisted") this.#persists.written(input.seq)
     if (input._tag === "Appended") this.#verdicts.appended(input.seq)
     else if (input._tag === "SharedQuarantine") this.#quarantines?.receive(input.methods)
     else if (phase._tag === "Transferring") this.#stepTransfer(phase.transfer, input, outputs)
@@ -290,6 +295,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     const { _tag: current } = this.#phase
     invariant(NEXT_PHASES[current].includes(next._tag), `a replica may go from ${current} to ${next._tag}`)
     this.#phase = next
+    this.#held.clear()
   }
 
   #isIn(tag: Phase["_tag"]): boolean {
@@ -353,10 +359,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   #stepFollowing(input: ReplicaInput, outputs: Array<ReplicaOutput>): void {
     switch (input._tag) {
       case "Entries":
-        for (const entry of input.entries) if (!this.#follow(entry, outputs)) break
-        for (const uncaught of this.#state.actors.takeUncaught())
-          outputs.push({ _tag: "Report", event: { event: "actor-threw", ...uncaught } })
-        break
+        return this.#read(input.entries, outputs)
       case "Message":
         if (input.bytes[0] !== WireFormatByte.StateMachineRead) this.#handleVoteRequest(input.bytes, outputs)
         else if (!this.#reads.receive(input.bytes)) this.#malformed++
@@ -367,11 +370,11 @@ export class StateMachineReplica implements ReplicaProtocol {
       case "Continue":
         this.#persist(this.#checkpoints.proceed(), outputs)
         this.#rejoinIfDiverged(outputs)
-        break
+        return this.#releaseHeld(outputs)
       case "Persisted":
         this.#persists.persisted(input.seq, outputs)
         this.#attest(this.#checkpoints.persisted(input.seq), outputs)
-        break
+        return this.#releaseHeld(outputs)
       case "Checkpoint": // for a backup or a split, a log entry requests the checkpoint instead
         if (input.reason === "log-lost" && this.#isBuildConfirmed && this.#state.stoppedAt === undefined)
           this.#persist(this.#checkpoints.takeNow(true), outputs)
@@ -409,6 +412,37 @@ export class StateMachineReplica implements ReplicaProtocol {
       }
       default: // attachment and transfer inputs are handled in step(); the rest belong to other modes
     }
+  }
+
+  /** Executes the entries, until the checkpoint's writer is behind. The others are held. */
+  #read(entries: ReadonlyArray<Entry>, outputs: Array<ReplicaOutput>): void {
+    for (const [index, entry] of entries.entries()) {
+      // The cursor waits only for a limited time for the entry that it has read before.
+      if (this.#held.count > 0 || (this.#isWriterBehind && entry.seq > this.#cursor.seq)) {
+        this.#held.add(entries.slice(index), this.#nowMs)
+        break
+      }
+      if (!this.#follow(entry, outputs)) break
+    }
+    this.#reportUncaught(outputs)
+  }
+
+  #releaseHeld(outputs: Array<ReplicaOutput>): void {
+    if (this.#held.count === 0) return
+    const mayGoOn = (): boolean => !this.#isWriterBehind
+    this.#held.release(this.#nowMs, mayGoOn, (entry) => this.#follow(entry, outputs))
+    this.#reportUncaught(outputs)
+    if (this.#held.count > 0 && mayGoOn() && this.#checkpoints.needsContinue("always"))
+      outputs.push({ _tag: "Continue" })
+  }
+
+  get #isWriterBehind(): boolean {
+    return this.#persists.unwrittenBytes >= (this.#options.unwrittenBytesMax ?? Infinity)
+  }
+
+  #reportUncaught(outputs: Array<ReplicaOutput>): void {
+    for (const uncaught of this.#state.actors.takeUncaught())
+      outputs.push({ _tag: "Report", event: { event: "actor-threw", ...uncaught } })
   }
 
   #stepReadingAhead(
@@ -464,7 +498,8 @@ export class StateMachineReplica implements ReplicaProtocol {
       turn ??
       fetching ??
       (record && waitReasonOf(record)) ??
-      this.#cursor.waitReason
+      this.#cursor.waitReason ??
+      this.#held.waitReasonAt(this.#nowMs)
     if (waits !== undefined && waits !== this.#reportedWaitReason && !this.#hasEnded)
       outputs.push({ _tag: "Report", event: { event: "waits", detail: waits } })
     this.#reportedWaitReason = waits
@@ -477,6 +512,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         "log-recreated",
         `the log was deleted and recreated: the log in NATS has id ${log.logId}, but this replica's data belongs to the log with id ${this.#options.logId}`,
       )
+    this.#held.clear()
     // `LogShortcut` has given up.
     if (this.#beforeShortcut !== undefined && log.isShortened !== true) this.#enter(this.#beforeShortcut)
     this.#beforeShortcut = log.isShortened === true ? (this.#beforeShortcut ?? this.#phase) : undefined
@@ -588,6 +624,7 @@ export class StateMachineReplica implements ReplicaProtocol {
 
   /** Handles a gap or inconsistency in the delivered log entries. */
   #handleDiscontinuity(why: "reattach" | LogViolation, outputs: Array<ReplicaOutput>): false {
+    this.#held.clear()
     if (why === "reattach") outputs.push({ _tag: "Reattach" })
     else this.#handleViolation(outputs, why)
     return false
