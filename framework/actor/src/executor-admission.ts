@@ -146,6 +146,8 @@ function answerOperator(job: Job, index: number, loaded: LoadedActor): void {
   const answer = answerOperatorCall(definition, call, () => (exists ? loaded.instance : undefined))
   if (answer instanceof Refusal) return outcomes.refused(answer.reason, answer.detail)
   const { result, write } = answer
+  const refusal = write && execution.refusalOf?.({ type: target.type, key: target.key }, NO_ACTIONS)
+  if (refusal !== undefined) return outcomes.refused(refusal.reason, refusal.detail)
   outcomes.returned(result)
   if (write === undefined) return
   loaded.overwrite(write.actor)

@@ -8,7 +8,7 @@ import type {
   ExecutionResult,
 } from "./execution.ts"
 import { type ActorSurroundings, LoadedActor } from "./loaded-actor.ts"
-import type { Action } from "./messaging.ts"
+import { type Action, type ActionSource, sentBytesOf } from "./messaging.ts"
 import type { OutcomeBuffer } from "./outcome-buffer.ts"
 import type { CallGate } from "./quarantine.ts"
 import { needsMigration } from "./row.ts"
@@ -22,6 +22,8 @@ import { CALLS_PER_HEAP_CHECK } from "./working-set.ts"
  * record, which must fit into the peers' memory, and reach them before any timeout.
  */
 const BATCH_ROW_BYTES_MAX = 4 * 1024 * 1024
+/** The approximate size of a message's row beyond its arguments. */
+const MESSAGE_ROW_OVERHEAD_BYTES = 128
 
 /**
  * A batch ends early once its migrations, or its handlers, have taken this long. Its progress is then committed, and
@@ -65,12 +67,14 @@ export class Job {
   readonly #actions: Array<ReadonlyArray<Action> | undefined> | undefined
   readonly #rows: Array<Uint8Array | undefined>
   #pages: ReadonlyArray<ChangedPage> | undefined
-  /** The size of the rows of the actors that are finished, and of all changed pages. */
+  /** The size of the rows of the actors that are finished, of all changed pages, and of all messages and events. */
   #rowBytes = 0
   /** The time after which no further handler starts. Undefined for a client's batch, whose caller has a deadline. */
   readonly #handlersUntilMs: number | undefined
   /** The time after which no further actor is loaded. Undefined until one needs a migration. */
   #migrationsUntilMs: number | undefined
+  /** The commands before this index have been checked against the outbox's room. */
+  #roomGivenBelow = 0
 
   constructor(parts: ExecutorParts, execution: ExecutionRequest, outcomes: OutcomeBuffer) {
     this.parts = parts
@@ -115,9 +119,19 @@ export class Job {
     return this.#rowBytes < BATCH_ROW_BYTES_MAX && !this.#isCrowdedAt(next)
   }
 
+  /** Returns the refusal of a command for whose actions the outbox has no room. A repeated command keeps its room. */
+  refusalOf(index: number, call: ActionSource, actions: ReadonlyArray<Action>): Refusal | undefined {
+    if (index < this.#roomGivenBelow) return undefined
+    const refusal = this.execution.refusalOf?.(call, actions)
+    if (refusal === undefined) this.#roomGivenBelow = index + 1
+    return refusal
+  }
+
   /** Records the actions of a command whose changes are kept. */
   keep(index: number, actions: ReadonlyArray<Action>): void {
-    if (this.#actions !== undefined) this.#actions[index] = actions
+    if (this.#actions === undefined) return
+    this.#actions[index] = actions
+    this.#rowBytes += sentBytesOf(actions, MESSAGE_ROW_OVERHEAD_BYTES)
   }
 
   /**

@@ -54,7 +54,7 @@ export {
   Nondeterminism,
 } from "./guard.ts"
 export { HttpRequest, type HttpRequestOptions, requestOptionsOf } from "./http-request.ts"
-export { type ArrivingCall, isMisplaced } from "./admission.ts"
+export { type ArrivingCall, isMisplaced, Refusal } from "./admission.ts"
 export {
   checkIdempotencyKey,
   hasIdempotencyKey,
@@ -82,7 +82,9 @@ export {
   hasWorkflows,
   type MessageRoutes,
   type ReceivedMessage,
+  type ActionSource,
   type SendAction,
+  sentBytesOf,
   senderIdOf,
   senderNameOf,
   type StartAction,

@@ -52,6 +52,23 @@ export type Action =
       readonly actions: ReadonlyArray<Action>
     }
 
+/** The command or handler whose actions these are. */
+export interface ActionSource {
+  readonly type: string
+  readonly key: string
+  readonly message?: ReceivedMessage | undefined
+}
+
+/** Returns the size of the messages, timers, events and runs in these actions. Each message adds `overheadBytes`. */
+export function sentBytesOf(actions: ReadonlyArray<Action>, overheadBytes: number): number {
+  let bytes = 0
+  for (const action of actions)
+    if (action._tag === "Send" || action._tag === "Start") bytes += overheadBytes + action.args.length
+    else if (action._tag === "Emit") bytes += action.event.length
+    else if (action._tag === "Called") bytes += sentBytesOf(action.actions, overheadBytes)
+  return bytes
+}
+
 /** Starts a run of one of the actor's workflows. */
 export interface StartAction {
   readonly _tag: "Start"

@@ -1,5 +1,7 @@
 import type { Partitioning } from "@lockstep/core"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
+import type { Refusal } from "./admission.ts"
+import type { Action, ActionSource } from "./messaging.ts"
 import type { ActorCall } from "./quarantine.ts"
 
 // Replicas vote on the texts in this file. Change them only with `SEMANTICS_VERSION`.
@@ -12,6 +14,8 @@ export interface PartitionFacts {
   /** Returns the reason to refuse clients' commands for a class. */
   overloadOf(definition: ActorDefinition): string | undefined
   quarantineOf(call: ActorCall): string | undefined
+  /** Returns the refusal of a command that has run, if the outbox has no room for its actions. */
+  refusalOf(call: ActionSource, actions: ReadonlyArray<Action>): Refusal | undefined
 }
 
 /** The facts of a group that has one partition, and neither an outbox nor a watchdog. */
@@ -21,6 +25,7 @@ export const LONE_PARTITION: PartitionFacts = {
   hasOpenRuns: () => false,
   overloadOf: () => undefined,
   quarantineOf: () => undefined,
+  refusalOf: () => undefined,
 }
 
 /** Returns the first method of these classes whose scope does not fit such a group. */

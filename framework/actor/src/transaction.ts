@@ -215,6 +215,9 @@ class Transaction {
     if (hasChanged?.() === true) return refuse(new Refusal("QueryChangedState", queryChangedDetailOf(member)))
     if (member.kind === "query") return NO_ACTIONS
     const { actions } = invoker
+    const source = { type: definition.type, key, message: position.message }
+    const lacksRoom = frame.depth === 0 ? this.#facts.refusalOf(source, actions) : undefined
+    if (lacksRoom !== undefined) return refuse(lacksRoom)
     const actor = isDeleting(actions) ? undefined : dataOf(target, copy, pages)
     if (actor instanceof Unsupported) return refuse(new Refusal("StateUnsupported", undoneDetailOf(actor)))
     this.drafts.push({ target, key, actor, stored: from.stored })

@@ -118,6 +118,7 @@ export { failureOf } from "./outbox/failure.ts"
 export { type DeadLetter, type Delivery, receivedMessageOf } from "./outbox/inbox.ts"
 export type { EffectReport, OpenEffect } from "./outbox/open-effect.ts"
 export { TransactionalOutbox } from "./outbox/outbox.ts"
+export { outboxBytesMaxOf } from "./outbox/outbox-room.ts"
 export { awaitsRescue, isOpen as isRunOpen, type Run, type Runs } from "./outbox/runs.ts"
 export {
   changeStoredLinks,

@@ -37,6 +37,9 @@ export class ClassSizes {
   }
 }
 
-export function classShareOf({ classBacklogBytes, partitionBacklogBytes }: MessagingLimits): number {
+export function classShareOf({
+  classBacklogBytes,
+  partitionBacklogBytes,
+}: Pick<MessagingLimits, "classBacklogBytes" | "partitionBacklogBytes">): number {
   return Math.min(classBacklogBytes, partitionBacklogBytes)
 }

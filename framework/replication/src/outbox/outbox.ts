@@ -5,6 +5,7 @@ import {
   eventTraceOf,
   handlerTraceOf,
   inheritedTraceOf,
+  sentBytesOf,
   sentTraceOf,
   TRACEPARENT_LENGTH,
   isDeleting,
@@ -18,7 +19,7 @@ import { readBatch, WINDOW_BYTES_MAX } from "./batch.ts"
 import type { MessagingItem } from "./entry.ts"
 import { type Message, sizeOfMessage } from "./message.ts"
 import type { OutboxSettings } from "./settings.ts"
-import type { Backlog } from "./backlog.ts"
+import { type Backlog, ROW_OVERHEAD_BYTES } from "./backlog.ts"
 import type { EventLog } from "./event-log.ts"
 import type { InboundChannels } from "./inbound-channels.ts"
 import {
@@ -47,6 +48,7 @@ import type { DeliveryResult, ActionOrigin, WorkflowHooks } from "./outbox-ports
 import { type BacklogPolicy, type SendTerms, USUAL_TERMS } from "./backlog-policy.ts"
 import { MessageRouter } from "./message-router.ts"
 import { OperatorChanges } from "./operator-changes.ts"
+import { OutboxRoom } from "./outbox-room.ts"
 import { OutboxSplits } from "./outbox-splits.ts"
 import { type OutboxOptions, OutboxState } from "./outbox-state.ts"
 import type { OutboxRules } from "./earlier/rules.ts"
@@ -83,6 +85,9 @@ export class TransactionalOutbox {
   readonly scheduler: TimerScheduler
   readonly splits: OutboxSplits
   readonly operatorChanges: OperatorChanges
+  readonly room: OutboxRoom
+  /** Counts the memory of all that commands have sent and emitted. Replicas agree on its growth. */
+  sentBytes = 0
   /** Set in a mode that executes workflows. */
   workflows: WorkflowHooks | undefined
   readonly #state: OutboxState
@@ -100,6 +105,7 @@ export class TransactionalOutbox {
     this.runs = state.runs
     this.review = state.review
     this.attempts = state.attempts
+    this.room = new OutboxRoom(state)
     this.router = new MessageRouter(state)
     this.scheduler = new TimerScheduler(state, this.router)
     this.splits = new OutboxSplits(state, this.router, this.scheduler)
@@ -226,6 +232,7 @@ export class TransactionalOutbox {
 
   /** Applies the actions of a command whose changes are kept. Call it also if there are none. */
   record(command: ActionOrigin, actions: ReadonlyArray<Action>, terms = USUAL_TERMS): void {
+    this.sentBytes += sentBytesOf(actions, ROW_OVERHEAD_BYTES)
     this.#record(actions.length > 0 ? this.#withStoredTrace(command) : command, actions, terms, { count: 0 })
   }
 
@@ -263,6 +270,9 @@ export class TransactionalOutbox {
    * Iterates over the next `countMax` messages, including those that are added meanwhile. Each must be completed
    * before the next. After them, each class gets up to `countMax` turns in all for the messages that had waited
    * before, so a long queue for one class delays no other.
+   *
+   * A message waits for the next step if a chain has brought it back to a handler that has just run. Callers thus get
+   * their turns between the parts of a long job.
    */
   *takeReady(countMax: number): Generator<Delivery> {
     if (this.#state.inbox.size === 0) return
@@ -270,16 +280,21 @@ export class TransactionalOutbox {
       this.rules.backlogDrains ? this.#state.counter : 0,
       new Map<string, number>(),
     ]
+    /** For each handler that has sent something, the last number before it has run. */
+    const senders = new Map<string, number>()
     let count = 0
-    const isEligible = ({ number, message: { type } }: Delivery): boolean =>
-      (count < countMax || (number <= lastWaiting && (turns.get(type) ?? 0) < countMax)) &&
-      !this.policy.isHeld(type)
+    const isEligible = ({ number, message }: Delivery): boolean =>
+      (count < countMax || (number <= lastWaiting && (turns.get(message.type) ?? 0) < countMax)) &&
+      (senders.size === 0 || number <= (senders.get(handlerOf(message)) ?? Infinity)) &&
+      !this.policy.isHeld(message.type)
     for (; !this.policy.isStopped; count++) {
       const delivery = this.#state.waiting.first(this.#state.nowMs, isEligible)
       if (delivery === undefined) return
-      const { type } = delivery.message
-      turns.set(type, (turns.get(type) ?? 0) + 1)
+      const [{ message }, { counter }] = [delivery, this.#state]
+      turns.set(message.type, (turns.get(message.type) ?? 0) + 1)
       yield delivery
+      if (this.#state.counter > counter && message.kind !== "reply" && this.rules.loopsYield)
+        senders.set(handlerOf(message), counter)
     }
   }
 
@@ -418,6 +433,10 @@ export class TransactionalOutbox {
     this.#state.dequeue(number)
     if (timer !== 0) this.scheduler.endFiring(timer)
   }
+}
+
+function handlerOf({ kind, type, key, member }: Message): string {
+  return `${kind} ${type} ${member} ${key}`
 }
 
 const NONE: ReadonlyArray<never> = []

@@ -67,6 +67,8 @@ export function compareStarts(a: Run, b: Run): number {
 /** A run that has ended is forgotten after this time, or earlier if such runs exceed the size. */
 const RETENTION_MS = 24 * 3_600_000
 const RETAINED_BYTES_MAX = 128 * 1024 * 1024
+/** Lower limits leave ended runs this much, so that a caller can still read a result. */
+const RETAINED_BYTES_MIN = 8 * 1024 * 1024
 const RUN_OVERHEAD_BYTES = 600
 /** An open run is also in the index by actor, and its row is part of checkpoints. */
 const OPEN_RUN_OVERHEAD_BYTES = 1024
@@ -75,6 +77,11 @@ const OPEN_EFFECT_BYTES = 256
 const STALE_MIN = 1024
 /** A stale run counts once more for each this many bytes that it may keep in memory. */
 const STALE_UNIT_BYTES = 16 * 1024
+
+/** Returns the size beyond which ended runs are forgotten early, given `partitionBacklogBytes`. */
+export function retainedRunBytesOf(partitionBacklogBytes: number): number {
+  return Math.min(RETAINED_BYTES_MAX, Math.max(RETAINED_BYTES_MIN, partitionBacklogBytes / 2))
+}
 
 /** The runs of a partition, indexed by due time and by actor. */
 export class Runs {
@@ -181,16 +188,12 @@ export class Runs {
     return tokens
   }
 
-  /** Forgets up to `countMax` runs that have ended long ago. */
-  forget(nowMs: number, countMax: number): void {
+  /** Forgets up to `countMax` runs that have ended long ago, or that exceed `bytesMax`. */
+  forget(nowMs: number, countMax: number, bytesMax: number): void {
     for (let left = countMax; left > 0; left--) {
       const run = this.#firstOf(this.#ended)
       if (run === undefined) return
-      if (
-        this.#retainedFromMs(run.dueMs ?? 0) + RETENTION_MS > nowMs &&
-        this.#endedBytes <= RETAINED_BYTES_MAX
-      )
-        return
+      if (this.#retainedFromMs(run.dueMs ?? 0) + RETENTION_MS > nowMs && this.#endedBytes <= bytesMax) return
       this.#rows.delete(run.token)
     }
   }

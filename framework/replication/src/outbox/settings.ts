@@ -43,7 +43,7 @@ export interface MessagingLimits {
   readonly classBacklogBytes: number
   /**
    * Beyond this backlog of all classes, a class that is over its own limit is held, or its excess becomes dead
-   * letters. The open runs have a limit of the same size.
+   * letters. The open runs, and the timers, each have a limit of the same size.
    */
   readonly partitionBacklogBytes: number
   /** A longer chain of messages ends in a dead letter. A delay of a second or more starts a new chain. */

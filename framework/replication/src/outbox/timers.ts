@@ -55,7 +55,12 @@ export function scheduledMsOf({ dueMs, everyMs, setMs }: Timer, missed: number):
 }
 
 /** The memory of a timer beyond its payload. */
-const TIMER_OVERHEAD_BYTES = 640
+export const TIMER_OVERHEAD_BYTES = 640
+
+/** Returns the memory with which a timer counts towards its limit. It is 0 for a timer in the backlog. */
+export function memoryOf({ backlogBytes, payload }: Timer): number {
+  return backlogBytes > 0 ? 0 : TIMER_OVERHEAD_BYTES + payload.length
+}
 
 /** The timers that the actors of one class have set. */
 interface ClassTimers {
@@ -69,6 +74,8 @@ interface ClassTimers {
 export class Timers {
   /** The memory of the timers that are neither in the backlog nor expire an actor. */
   readonly sizes = new ClassSizes()
+  /** The same, with the timers that expire an actor. */
+  readonly memory = new ClassSizes()
   readonly #rows: RowTable<number, Timer>
   readonly #byClass = new Map<string, ClassTimers>()
   /** Most actors have one timer, which needs no map of its own. */
@@ -77,9 +84,10 @@ export class Timers {
   #firing = 0
 
   constructor(store: RowStore, backlog: Backlog) {
-    const count = ({ name, backlogBytes, payload }: Timer, type: string, sign: number): void => {
-      if (backlogBytes > 0) backlog.count("waiting", type, backlogBytes, sign)
-      else if (name !== EXPIRY_TIMER) this.sizes.add(type, sign * (TIMER_OVERHEAD_BYTES + payload.length))
+    const count = (timer: Timer, type: string, sign: number): void => {
+      if (timer.backlogBytes > 0) return backlog.count("waiting", type, timer.backlogBytes, sign)
+      this.memory.add(type, sign * memoryOf(timer))
+      if (timer.name !== EXPIRY_TIMER) this.sizes.add(type, sign * memoryOf(timer))
     }
     this.#rows = store.numbered("t", timerCodec, {
       added: (timer) => {

@@ -191,7 +191,7 @@ function refusalErrorOf(
     case "Backlogged":
       return new Overloaded(
         `${describeCallee(callee)}: ${detail}`,
-        "The command was not executed; retry later. If the backlog consists of messages, `lockstep channels` and `lockstep dead-letters` show them",
+        "The command has changed nothing; retry later. If the backlog consists of messages, `lockstep channels` and `lockstep dead-letters` show them",
       )
     case "Stuck":
       return new ActorError({

@@ -65,7 +65,7 @@ import { restartObstacleOf, successorOf } from "./restart.ts"
 import { runStatusOf, stepsOf } from "./run-status.ts"
 import { endedRun, type RunSurroundings, RunUpdate, withFailure } from "./run-update.ts"
 import { WaitingRuns } from "./waiting-runs.ts"
-import { awaitsRescue, isOpen, NONE, orNone, type Run } from "../../outbox/runs.ts"
+import { awaitsRescue, isOpen, NONE, orNone, retainedRunBytesOf, type Run } from "../../outbox/runs.ts"
 
 // Replicas store the texts in this file, and vote on them. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -135,7 +135,8 @@ export class WorkflowEngine implements WorkflowHooks {
     }
     this.#entry = entry
     if (runs.size === 0) return
-    runs.forget(entry.nowMs, settings.limits.perEntry)
+    const backlogBytes = this.#outbox.rules.boundsHeap ? settings.limits.partitionBacklogBytes : Infinity
+    runs.forget(entry.nowMs, settings.limits.perEntry, retainedRunBytesOf(backlogBytes))
     if (policy.isStopped) return
     for (const token of runs.takeDue(entry.nowMs, settings.limits.perEntry))
       this.#update(token, (update) => {

@@ -40,14 +40,12 @@ import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { CallerRateLimiter } from "../../replica/caller-rate-limiter.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 import { refusesOutdatedClients } from "./earlier/rules.ts"
+import type { EntryBudget } from "./entry-budget.ts"
 import { type ExecutionGate } from "./execution-gate.ts"
 import type { PartitionSecret } from "./secret.ts"
 import type { SplitTracker } from "../../split/tracker.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
-
-/** A batch's remaining commands are postponed once it has written this many bytes of pages. */
-const BATCH_PAGE_BYTES_MAX = 32 * 1024 * 1024
 
 type Reused<Fields> = { -readonly [Field in keyof Fields]: Fields[Field] }
 
@@ -71,6 +69,7 @@ export class BatchExecutor {
   readonly #actors: ActorTable
   readonly #sessions: SessionTable
   readonly #gate: ExecutionGate
+  readonly #budget: EntryBudget
   readonly #split: Pick<SplitTracker, "ownership">
   readonly #facts: PartitionFacts
   readonly #secret: PartitionSecret
@@ -92,6 +91,7 @@ export class BatchExecutor {
     readonly actors: ActorTable
     readonly sessions: SessionTable
     readonly gate: ExecutionGate
+    readonly budget: EntryBudget
     readonly split: Pick<SplitTracker, "ownership">
     readonly facts: PartitionFacts
     readonly secret: PartitionSecret
@@ -104,6 +104,7 @@ export class BatchExecutor {
     this.#actors = options.actors
     this.#sessions = options.sessions
     this.#gate = options.gate
+    this.#budget = options.budget
     this.#split = options.split
     this.#facts = options.facts
     this.#secret = options.secret
@@ -188,8 +189,6 @@ export class BatchExecutor {
     const [writer, { ownership }] = [this.#outcomes, this.#split]
     writer.reset()
     const room = this.#sessions.outcomeCapacityBytes(batch)
-    const { pages } = this.#actors
-    const pageBytesEnd = pages.writtenBytes + BATCH_PAGE_BYTES_MAX
     const nowMs = this.#nowMs
     const targets = batch.methods.map(({ type, member }) => this.#actors.find(type, member, semantics))
     const { client: caller, session, number } = batch
@@ -228,7 +227,7 @@ export class BatchExecutor {
     const shared = { batch, call, position, stopwatch }
     let spans: Map<number, string> | undefined
     for (let index = 0; index < batch.commands.length; index++) {
-      if (writer.length >= room || pages.writtenBytes >= pageBytesEnd) {
+      if (writer.length >= room || !this.#budget.allows("commands", index)) {
         writeRefusedOutcome(writer, "Postponed", "")
         continue
       }

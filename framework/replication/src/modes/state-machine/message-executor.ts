@@ -51,8 +51,11 @@ export class MessageExecutor {
     this.#workflows = parts.workflows
   }
 
-  /** Executes the messages of `takeReady(countMax)`, including those that their handlers send. Returns their number. */
-  run(countMax: number, entry: MessageEntry): number {
+  /**
+   * Executes the messages of `takeReady(countMax)`, including those that their handlers send, for as long as
+   * `hasBudget` allows another after so many. Returns their number.
+   */
+  run(countMax: number, entry: MessageEntry, hasBudget: (count: number) => boolean): number {
     let count = 0
     for (const delivery of this.#outbox.takeReady(countMax)) {
       this.#outbox.complete(
@@ -63,7 +66,7 @@ export class MessageExecutor {
         !this.#outbox.isWaiting(delivery),
         "a message leaves the inbox, even if its handler has failed",
       )
-      count++
+      if (!hasBudget(++count)) break
     }
     return count
   }

@@ -15,6 +15,7 @@ import type { ClockReading, ReplicaOutput } from "../../protocol/mode.ts"
 import type { MessagingView } from "../../protocol/status.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 import { Bundler } from "./bundler.ts"
+import type { EntryBudget, EntryStage } from "./entry-budget.ts"
 import { type MessageEntry, MessageExecutor } from "./message-executor.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { EffectScheduler } from "../../messaging/workflow/effect-scheduler.ts"
@@ -33,6 +34,7 @@ interface ReplicaParts {
   readonly cursor: LogCursor
   readonly voter: Voter
   readonly gate: ExecutionGate
+  readonly budget: EntryBudget
   readonly facts: PartitionFacts
   readonly secret: PartitionSecret
   /** Returns the version of the execution rules at the cursor. */
@@ -151,12 +153,12 @@ export class StateMachineMessaging {
     this.outbox.begin(nowMs)
     this.#workflows.begin(this.#entry)
     this.outbox.scheduler.fireDue()
-    if (this.outbox.timers.firing > 0) this.#run(Math.min(this.outbox.inboxSize, this.#perEntry))
+    if (this.outbox.timers.firing > 0) this.#run("timers", Math.min(this.outbox.inboxSize, this.#perEntry))
   }
 
   /** Ends the entry: executes the messages that wait, and `received` more than the usual limit. */
   endEntry(isReplayed: boolean, outputs: Array<ReplicaOutput>, received = 0): void {
-    this.#run(this.#perEntry + received)
+    this.#run("messages", this.#perEntry + received)
     const letters = this.outbox.seal()
     if (letters.length > 0 && !isReplayed)
       for (const event of deadLetterEventsOf(letters)) outputs.push({ _tag: "Report", event })
@@ -241,8 +243,8 @@ export class StateMachineMessaging {
     return this.outbox.settings.limits.perEntry
   }
 
-  #run(countMax: number): void {
-    const count = this.#executor.run(countMax, this.#entry)
+  #run(stage: EntryStage, countMax: number): void {
+    const count = this.#executor.run(countMax, this.#entry, (done) => this.#parts.budget.allows(stage, done))
     this.#executed += count
     this.#executedInEntry += count
   }

@@ -25,6 +25,7 @@ import type { Checkpointer, CheckpointHeader } from "./checkpoint.ts"
 import { CodeAgreement } from "./code-agreement.ts"
 import { votesOnStuckCalls } from "./earlier/rules.ts"
 import { UnrecordedCalls } from "./earlier/unrecorded-calls.ts"
+import { EntryBudget } from "./entry-budget.ts"
 import { STATE_MACHINE_ENTRIES, type StateMachineEnvelope } from "./entries.ts"
 import { StateMachineMessaging } from "./messaging.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
@@ -109,6 +110,10 @@ export class PartitionState {
   stoppedAt: { readonly seq: number; readonly chain: Digest } | undefined
   readonly #options: StateMachineReplicaOptions
   readonly #cursor: LogCursor
+  readonly #budget = new EntryBudget({
+    pageBytes: () => this.actors.pages.writtenBytes,
+    sentBytes: () => this.messaging?.outbox.sentBytes ?? 0,
+  })
   readonly #shadow: PartitionStateSetup["shadow"]
   #appliedSeq = 0
   #prunedRows = 0
@@ -129,20 +134,14 @@ export class PartitionState {
     this.unrecorded = new UnrecordedCalls(options.codeDoubt, () => this.cutover)
     const awaited = [secret, this.code, this.unrecorded]
     this.cutover = new BuildCutover(options, { votes, roster, keepsCopies, awaited })
-    const { gate } = this
-    const facts: PartitionFacts = {
-      partitioning: () => this.split.partitioning,
-      groupOf: () => options.group,
-      hasOpenRuns: (actor) => this.messaging?.outbox.runs.hasOpen(actor) === true,
-      overloadOf: (definition) => this.messaging?.outbox.overloadOf(definition),
-      quarantineOf: (call) => gate.quarantineOf(call),
-    }
+    const [{ gate }, budget, facts] = [this, this.#budget, this.#facts()]
     this.messaging = usesMessaging(definitions)
       ? new StateMachineMessaging(options, {
           actors,
           cursor,
           voter,
           gate,
+          budget,
           facts,
           secret,
           semantics: () => this.#semantics,
@@ -157,6 +156,7 @@ export class PartitionState {
       actors,
       sessions,
       gate,
+      budget,
       split,
       facts,
       secret,
@@ -164,6 +164,17 @@ export class PartitionState {
       observer,
       stopwatch,
     })
+  }
+
+  #facts(): PartitionFacts {
+    return {
+      partitioning: () => this.split.partitioning,
+      groupOf: () => this.#options.group,
+      hasOpenRuns: (actor) => this.messaging?.outbox.runs.hasOpen(actor) === true,
+      overloadOf: (definition) => this.messaging?.outbox.overloadOf(definition),
+      quarantineOf: (call) => this.gate.quarantineOf(call),
+      refusalOf: (call, actions) => this.messaging?.outbox.room.refusalOf(call, actions),
+    }
   }
 
   /** Whether this build executes the entries at the cursor. If not, only rosters, builds and schemas are tracked. */
@@ -265,6 +276,7 @@ export class PartitionState {
     // Entries that are executed again after a takeover have never been answered, so they count as new.
     const wasAnswered = isReplayed && this.#options.takesOverAt === undefined
     this.gate.beginEntry(this.#cursor, this.votesOnStuckCalls ? this.#options.watchdog?.watch : undefined)
+    this.#budget.beginEntry(this.#semantics)
     const { pages } = this.actors
     const pagesBefore = pages.changedCount
     const result =

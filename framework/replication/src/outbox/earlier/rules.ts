@@ -27,11 +27,16 @@ export interface OutboxRules {
   readonly keepsValues: boolean
   /** Whether messages wait for the end of a quarantine, and a run repeats a call after a passing refusal. If not, both fail. */
   readonly outlastsRefusals: boolean
+  /** Whether a chain of messages that returns to a handler waits for the next entry. If not, it runs up to `perEntry` hops. */
+  readonly loopsYield: boolean
+  /** Whether timers, ended runs and the messages of one command follow `partitionBacklogBytes`. If not, only the runs have a limit. */
+  readonly boundsHeap: boolean
 }
 
 export function outboxRulesOf(semantics: number): OutboxRules {
   if (semantics <= 3) return RULES_3
-  return semantics === 4 ? RULES_4 : CURRENT_RULES
+  if (semantics === 4) return RULES_4
+  return semantics === 5 ? RULES_5 : CURRENT_RULES
 }
 
 const RULES_3: OutboxRules = {
@@ -47,6 +52,8 @@ const RULES_3: OutboxRules = {
   readsRules4Entries: false,
   outlastsRefusals: false,
   keepsValues: false,
+  loopsYield: false,
+  boundsHeap: false,
 }
 
 const RULES_4: OutboxRules = {
@@ -62,6 +69,10 @@ const RULES_4: OutboxRules = {
   readsRules4Entries: true,
   outlastsRefusals: false,
   keepsValues: false,
+  loopsYield: false,
+  boundsHeap: false,
 }
 
-const CURRENT_RULES: OutboxRules = { ...RULES_4, keepsValues: true, outlastsRefusals: true }
+const RULES_5: OutboxRules = { ...RULES_4, keepsValues: true, outlastsRefusals: true }
+
+const CURRENT_RULES: OutboxRules = { ...RULES_5, loopsYield: true, boundsHeap: true }

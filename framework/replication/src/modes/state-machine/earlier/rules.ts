@@ -53,3 +53,11 @@ export function takesSecret(semantics: number): boolean {
 export function agreesOnCode(semantics: number): boolean {
   return semantics >= 6
 }
+
+/** Whether all work of an entry shares one budget. Earlier rules limit only the pages of a client's batch. */
+export function budgetsEntries(semantics: number): boolean {
+  return semantics >= 6
+}
+
+/** Without that budget, a batch's remaining commands are postponed once it has written this many bytes of pages. */
+export const EARLIER_BATCH_PAGE_BYTES_MAX = 32 * 1024 * 1024
