@@ -64,7 +64,9 @@ const messagingLimits = z.preprocess(
   z
     .strictObject({
       classBacklogBytes: size.describe("Backlog of one class at which its callers' commands are refused."),
-      partitionBacklogBytes: size.describe("Limit of a partition's backlog, and of its open runs."),
+      partitionBacklogBytes: size.describe(
+        "Limit of a partition's backlog, of its timers, and of its open runs.",
+      ),
       hops: wholeNumber(1, 1_000_000_000).describe("Longest chain of messages without a delay."),
       perEntry: wholeNumber(1, 1_000_000).describe(
         "Timers, and local messages, that one log entry executes.",
@@ -174,6 +176,10 @@ export const ManifestSchema = z.strictObject({
     .url({ protocol: /^https?$/, error: "must be an http or https URL" })
     .optional()
     .describe("OTLP endpoint that replicas and gateways export telemetry to."),
+  memory: size
+    .refine((bytes) => bytes >= 256 * 1024 ** 2, "must be at least 256MiB")
+    .optional()
+    .describe("Memory of each replica's process, such as 2GiB. The messaging limits are chosen to fit it."),
   drainMs: wholeNumber(0, 3_600_000)
     .default(10_000)
     .describe("How long a stopping replica or gateway waits for running commands, in milliseconds."),

@@ -10,6 +10,7 @@ import {
 } from "./classes.ts"
 import { findLinkErrors, resolveLinks } from "../manifest/links.ts"
 import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
+import { findMemoryErrors, withFittedLimits } from "../manifest/memory.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
 import { firstWorkersOf, hasWorkers } from "../manifest/workers.ts"
 
@@ -57,12 +58,15 @@ export function projectOf(manifest: Manifest, actors: ReadonlyArray<ActorClass>)
       .filter((name) => unplacedGroups.includes(name))
       .flatMap((name) => findMisplacedVoters(manifest, name)),
   )
-  return { manifest: { ...manifest, groups, unplacedGroups, links: resolveLinks(manifest, actors) }, actors }
+  const links = resolveLinks(manifest, actors)
+  const fitted = withFittedLimits({ ...manifest, groups, unplacedGroups, links }, actors)
+  return { manifest: fitted, actors }
 }
 
 /**
  * Returns one message for each way in which the manifest tolerates fewer faults than a class declares. A class
- * passes if one of its possible groups suits it. {@link findProjectGroups} finds the actual group.
+ * passes if one of its possible groups suits it. {@link findProjectGroups} finds the actual group. Idle workers, and limits
+ * that exceed the memory, count as gaps too.
  */
 export function findProjectGaps({ manifest, actors }: Project): ReadonlyArray<string> {
   const possible = [...possibleGroupsOf(actors, manifest.group)]
@@ -72,7 +76,7 @@ export function findProjectGaps({ manifest, actors }: Project): ReadonlyArray<st
       .map(([name]) => findFaultToleranceGaps(manifestOfGroup(manifest, name), describeClasses([actorClass])))
     return gaps.some(({ length }) => length === 0) ? [] : (gaps[0] ?? [])
   })
-  return [...new Set(ofClasses), ...findIdleWorkers(manifest)]
+  return [...new Set(ofClasses), ...findIdleWorkers(manifest), ...findMemoryErrors(manifest, actors)]
 }
 
 /** Returns one message for each replica whose further workers belong to no group. */

@@ -148,6 +148,7 @@ function replicaService(manifest: Manifest, replica: ManifestReplica, image: str
   const settings = {
     image,
     environment: { ...containerEnvironment(manifest, replica.name), ...memoryEnvironment(manifest.replicas) },
+    ...(manifest.memory !== undefined && { mem_limit: manifest.memory }),
     stop_grace_period: `${gracePeriodSeconds(manifest)}s`,
     ...supervisionSettings(name, REPLICA_READINESS_COMMAND),
   }

@@ -234,6 +234,7 @@ function replicaPod(manifest: KubernetesReadyManifest, image: PodImage, worker: 
   // Do not probe /live: it fails for a halted replica, which must wait for an operator instead of restarting.
   // The port is also open while the replica replays the log, or waits for its groups to be created.
   const listens = { tcpSocket: { port: HEALTH_PORT } }
+  const memory = manifest.memory === undefined ? undefined : toKubernetesQuantity(manifest.memory)
   const container = {
     name: "replica",
     image: image.reference,
@@ -249,7 +250,10 @@ function replicaPod(manifest: KubernetesReadyManifest, image: PodImage, worker: 
     startupProbe: { ...listens, ...STARTUP_PROBE_TIMING },
     livenessProbe: { ...listens, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 },
     readinessProbe: { exec: { command: REPLICA_READINESS_COMMAND }, periodSeconds: 5, timeoutSeconds: 10 },
-    resources: { requests: { cpu: "250m", memory: "512Mi" } },
+    resources: {
+      requests: { cpu: "250m", memory: memory ?? "512Mi" },
+      ...(memory && { limits: { memory } }),
+    },
     volumeMounts: [
       { name: "data", mountPath: CONTAINER_PATHS.data },
       { name: "tmp", mountPath: "/tmp" },

@@ -87,6 +87,7 @@ export function replicaUnit(manifest: Manifest, replica: ManifestReplica, paths:
     ...environmentLines(environment),
     `ExecStart=${command("node", RELEASE_PATHS.replicaProgram)}`,
     `TimeoutStopSec=${gracePeriodSeconds(manifest)}`,
+    ...(manifest.memory === undefined ? [] : [`MemoryMax=${manifest.memory}`]),
   ])
 }
 

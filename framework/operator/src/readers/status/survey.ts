@@ -139,7 +139,7 @@ const ReplicaReportSchema = z.looseObject({
   mode: z.looseObject({ kind: z.string(), quorum: z.int().positive(), holders: z.int() }),
   clockMs: z.number(),
   drainMs: z.number(),
-  usage: z.object({ cpuMs: z.number(), memoryBytes: z.number() }),
+  usage: z.object({ cpuMs: z.number(), memoryBytes: z.number(), heapBytesMax: z.number().optional() }),
   shapes: z.custom(isClassShapeArray),
   workflows: z.record(z.string(), z.number()),
   disk: z.object({ freeBytes: z.number(), totalBytes: z.number() }).optional(),
