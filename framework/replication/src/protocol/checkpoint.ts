@@ -147,9 +147,10 @@ export type CheckpointInput =
   /**
    * Take a checkpoint of the current state, for a backup. `"log-lost"` means that the replica will never
    * continue on its log: the checkpoint then also includes what no peer has confirmed. A request for a `"split"` may be
-   * dropped, and must be repeated.
+   * dropped, and must be repeated. `"split-vote"` asks the voters to compare their states, because no quorum of them
+   * has given a call the same result.
    */
-  | { readonly _tag: "Checkpoint"; readonly reason: "backup" | "log-lost" | "split" }
+  | { readonly _tag: "Checkpoint"; readonly reason: "backup" | "log-lost" | "split" | "split-vote" }
   /**
    * An operator asks a replica with a journal to take a checkpoint that holds neither the data of deleted actors
    * nor a result that is stored now. The replica answers with `Compacted`. A new request replaces an open one.

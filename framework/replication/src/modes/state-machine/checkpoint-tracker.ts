@@ -46,6 +46,10 @@ const URGENT_AFTER_TICKS = 2
 const PROBATION_TICKS = 20
 /** A replica requests a checkpoint this many ticks after pages have last changed, so that deleted ones leave the disk. */
 const QUIET_TICKS = 10
+/** Only a checkpoint shows that states differ, so a quiet group takes one five minutes after a batch. */
+const UNCOMPARED_TICKS = 600
+/** The same delay after a split vote. It limits the checkpoints that false reports can cause. */
+const SUSPECTED_TICKS = 4
 
 /**
  * The quorum sizes for checkpoints, and whether replicas store checkpoints as whole copies or as
@@ -156,6 +160,8 @@ export class CheckpointTracker {
   #requestTicks = 0
   /** The number of ticks that the replica has been on probation since its last checkpoint or request. */
   #probationTicks = 0
+  /** The number of ticks since the first batch after the last checkpoint, and the number at which the next is due. */
+  #uncompared = { ticks: 0, ticksMax: UNCOMPARED_TICKS }
   readonly #mayEvict: boolean = false
   /** The position of the last compaction request that this replica has executed. */
   #compactedAt = 0
@@ -322,12 +328,18 @@ export class CheckpointTracker {
     return [...complete, ...this.#mark(isReplayed, this.#rowsPerStep)]
   }
 
-  /** Whether the replica needs a checkpoint to evict its actors, to free its disk, or to end its probation. */
+  /** Whether the replica needs a checkpoint to evict its actors, to free its disk, to end its probation, or to compare its state. */
   get isNeededEarly(): boolean {
     if (this.#voter.probation === "open") return this.#probationTicks >= PROBATION_TICKS
     if (this.#changedPages >= DELETED_ROWS_MIN && this.#quietTicks >= QUIET_TICKS) return true
+    if (this.#uncompared.ticks >= this.#uncompared.ticksMax) return true
     const loaded = this.#changes?.loaded ?? 0
     return this.#mayEvict && loaded > 0 && loaded >= this.#headroom
+  }
+
+  /** Brings the next checkpoint forward, because the voters' states may differ. */
+  compareSoon(): void {
+    if (this.#batches > 0) this.#uncompared.ticksMax = SUSPECTED_TICKS
   }
 
   /**
@@ -394,6 +406,7 @@ export class CheckpointTracker {
     invariant(position.seq >= this.#lastSeq, "checkpoints begin in the order of the log")
     this.#markedAt = this.#lastSeq = position.seq
     this.#requestTicks = this.#changedPages = 0
+    this.#uncompared = { ticks: 0, ticksMax: UNCOMPARED_TICKS }
     this.#batches = this.#commands = this.#bytes = this.#bytesSinceSerialized = this.#attestations = 0
     const before = this.#takeRows(Number.POSITIVE_INFINITY)
     invariant(
@@ -531,6 +544,7 @@ export class CheckpointTracker {
   ): Uint8Array | undefined {
     if (this.#requestTicks > 0) this.#requestTicks--
     this.#quietTicks++
+    if (this.#batches > 0) this.#uncompared.ticks++
     if (this.#voter.probation === "open" && this.#changes !== undefined) this.#probationTicks++
     const [last] = [...this.#taken.keys()].slice(-1)
     if (last === undefined) return undefined

@@ -100,6 +100,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   /** The phase to return to if no peer serves the checkpoint that `LogShortcut` has found. */
   #beforeShortcut: Phase | undefined
   #reportedWaitReason: string | undefined
+  #isDisputeReported = false
   /** Whether the replica has resent its last checkpoint digest, which the log may have missed. */
   #hasAttestedAtStart = false
   /** Describes the mismatch if f+1 other replicas report a checkpoint digest that differs from ours. */
@@ -242,6 +243,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     else if (phase._tag === "Following") this.#stepFollowing(input, outputs)
     else if (phase._tag === "ReadingAhead") this.#stepReadingAhead(phase, input, outputs)
     this.#reportWaitReason(outputs)
+    this.#reportDispute(outputs)
     if (!this.#hasEnded && !this.#isIn("ReadingAhead")) this.#stepCutover(outputs)
     const isSplitting = input._tag === "Checkpoint" && input.reason === "split"
     const wantsCheckpoint = this.#isExecuting && (isSplitting || this.#checkpoints.isNeededEarly)
@@ -376,6 +378,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         this.#attest(this.#checkpoints.persisted(input.seq), outputs)
         return this.#releaseHeld(outputs)
       case "Checkpoint": // for a backup or a split, a log entry requests the checkpoint instead
+        if (input.reason === "split-vote") this.#checkpoints.compareSoon()
         if (input.reason === "log-lost" && this.#isBuildConfirmed && this.#state.stoppedAt === undefined)
           this.#persist(this.#checkpoints.takeNow(true), outputs)
         break
@@ -483,6 +486,13 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#enter({ _tag: "Following" })
     if (delivered === undefined) outputs.push({ _tag: "Reattach" })
     else this.#stepFollowing({ _tag: "Entries", entries: delivered }, outputs)
+  }
+
+  #reportDispute(outputs: Array<ReplicaOutput>): void {
+    const seq = this.#hasReadAll ? this.#checkpoints.disputed : undefined
+    if (seq !== undefined && !this.#isDisputeReported)
+      outputs.push({ _tag: "Report", event: { event: "state-disputed", seq } })
+    this.#isDisputeReported = seq !== undefined
   }
 
   #reportWaitReason(outputs: Array<ReplicaOutput>): void {
