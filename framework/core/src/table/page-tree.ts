@@ -11,6 +11,7 @@ import {
   keyAt,
   levelOf,
   type PageEntry,
+  patchLeaf,
   valueAt,
 } from "./page.ts"
 
@@ -196,8 +197,13 @@ class TreeEdit {
   change(number: number, changes: ReadonlyArray<PageEntry>, place: Place): ReadonlyArray<PageEntry> {
     const page = this.#read(number)
     const level = levelOf(page)
-    if (level === 0)
-      return this.#store(number, 0, [...overlay(entriesOf(page).values(), changes, "forward")], place)
+    if (level === 0) {
+      const patched = patchLeaf(page, changes)
+      if (patched === undefined)
+        return this.#store(number, 0, [...overlay(entriesOf(page).values(), changes, "forward")], place)
+      this.#pages.write(this.#id, number, patched)
+      return [[place.isFirst ? "" : keyAt(patched, 0), String(number)]]
+    }
     const replaced = new Map<number, ReadonlyArray<PageEntry>>()
     for (const [at, part] of Map.groupBy(changes, ([key]) => floorIn(page, key))) {
       const children = this.change(Number(valueAt(page, at)), part, {

@@ -18,10 +18,9 @@ export function weightOf(entry: PageEntry | undefined): number {
 
 export function encodePage(level: number, entries: ReadonlyArray<PageEntry>): Buffer {
   const start = HEADER_BYTES + 4 * entries.length
-  // A page outlives the other contents of Node's pool.
-  const page = Buffer.allocUnsafeSlow(entries.reduce((sum, entry) => sum + weightOf(entry), HEADER_BYTES))
-  page.set([...FORMAT, level])
-  let at = page.writeUInt16LE(entries.length, 3)
+  const bytes = entries.reduce((sum, entry) => sum + weightOf(entry), HEADER_BYTES)
+  const page = newPage(level, entries.length, bytes)
+  let at = HEADER_BYTES
   let text = ""
   for (const [key, value] of entries) {
     at = page.writeUInt16LE(start + text.length, at)
@@ -29,6 +28,50 @@ export function encodePage(level: number, entries: ReadonlyArray<PageEntry>): Bu
     text += key + value
   }
   page.write(text, start, "latin1")
+  return page
+}
+
+/**
+ * Applies sorted changes to a leaf, by copying the bytes between them. That is several times faster than decoding it.
+ * Returns undefined unless the leaf and the result are each exactly one page.
+ */
+export function patchLeaf(leaf: Buffer, changes: ReadonlyArray<PageEntry>): Buffer | undefined {
+  const stored = countOf(leaf)
+  if (stored === 0) return undefined
+  const steps: Array<{ readonly from: number; readonly to: number; readonly added?: PageEntry | undefined }> =
+    []
+  let [next, count, bytes] = [0, stored, leaf.length]
+  for (const change of changes) {
+    const floor = floorIn(leaf, change[0])
+    const key = keyAt(leaf, floor)
+    const [to, added] = [key < change[0] ? floor + 1 : floor, change[1] === "" ? undefined : change]
+    steps.push({ from: next, to, added })
+    next = key === change[0] ? to + 1 : to
+    count += Number(added !== undefined) - (next - to)
+    bytes += weightOf(added) - (startOf(leaf, 2 * next) - startOf(leaf, 2 * to) + 4 * (next - to))
+  }
+  if (count === 0 || bytes > HEADER_BYTES + PAGE_BYTES) return undefined
+  steps.push({ from: next, to: stored })
+  const page = newPage(0, count, bytes)
+  let [cell, at] = [HEADER_BYTES, HEADER_BYTES + 4 * count]
+  for (const { from, to, added } of steps) {
+    const [start, end] = [startOf(leaf, 2 * from), startOf(leaf, 2 * to)]
+    for (let i = 2 * from; i < 2 * to; i++)
+      cell = page.writeUInt16LE(uint16At(leaf, HEADER_BYTES + 2 * i) - start + at, cell)
+    at += leaf.copy(page, at, start, end)
+    for (const text of added ?? []) {
+      cell = page.writeUInt16LE(at, cell)
+      at += page.write(text, at, "latin1")
+    }
+  }
+  return page
+}
+
+function newPage(level: number, count: number, bytes: number): Buffer {
+  // A page outlives the other contents of Node's pool.
+  const page = Buffer.allocUnsafeSlow(bytes)
+  page.set([...FORMAT, level])
+  page.writeUInt16LE(count, 3)
   return page
 }
 
