@@ -39,13 +39,13 @@ export class StateTree {
 
   has(id: string): boolean {
     const name = sha256(id)
-    return this.#buckets[indexOf(name)]?.find(name) !== undefined
+    return this.#buckets[indexOf(name)]?.has(name) === true
   }
 
   /** Whether the row with this id has exactly these bytes. */
   holds(id: string, bytes: Uint8Array): boolean {
     const name = sha256(id)
-    return this.#buckets[indexOf(name)]?.find(name)?.equals(sha256(bytes)) === true
+    return this.#buckets[indexOf(name)]?.has(name, sha256(bytes)) === true
   }
 
   /** Inserts or updates a row. Returns whether the tree changed. */
@@ -130,36 +130,33 @@ class Bucket {
   #records = Buffer.alloc(RECORD)
   #length = 0
 
-  /** Returns the content hash of the row whose id hash is `name`. */
-  find(name: Buffer): Buffer | undefined {
+  /** Whether the row whose id hash is `name` exists, and has the content hash `row` if that is given. */
+  has(name: Hash, row?: Hash): boolean {
     const at = this.#offsetOf(name)
-    return this.#isAt(at, name) ? this.#records.subarray(at + HASH, at + RECORD) : undefined
+    return this.#isAt(at, name) && (row === undefined || this.#isAt(at + HASH, row))
   }
 
-  set(name: Buffer, row: Buffer): "new" | "changed" | "same" {
+  set(name: Hash, row: Hash): "new" | "changed" | "same" {
     const at = this.#offsetOf(name)
     if (this.#isAt(at, name)) {
-      if (row.equals(this.#records.subarray(at + HASH, at + RECORD))) return "same"
-      row.copy(this.#records, at + HASH)
+      if (this.#isAt(at + HASH, row)) return "same"
+      this.#write(at + HASH, row)
       return "changed"
     }
-    if (this.#length === this.#records.length) {
-      const larger = Buffer.alloc(2 * this.#length)
-      this.#records.copy(larger)
-      this.#records = larger
-    }
+    if (this.#length === this.#records.length) this.#resize()
     this.#records.copyWithin(at + RECORD, at, this.#length)
-    name.copy(this.#records, at)
-    row.copy(this.#records, at + HASH)
+    this.#write(at, name)
+    this.#write(at + HASH, row)
     this.#length += RECORD
     return "new"
   }
 
-  delete(name: Buffer): boolean {
+  delete(name: Hash): boolean {
     const at = this.#offsetOf(name)
     if (!this.#isAt(at, name)) return false
     this.#records.copyWithin(at, at + RECORD, this.#length)
     this.#length -= RECORD
+    if (2 * (this.#length + RECORD) < this.#records.length) this.#resize()
     return true
   }
 
@@ -167,38 +164,51 @@ class Bucket {
     return this.#length === 0 ? EMPTY : digest(this.#records.subarray(0, this.#length))
   }
 
+  /** Leaves room for a quarter more rows. These records are what a replica keeps in memory for every row on disk. */
+  #resize(): void {
+    const records = Buffer.alloc(this.#length + RECORD * Math.floor(1 + this.#length / RECORD / 4))
+    this.#records.copy(records, 0, 0, this.#length)
+    this.#records = records
+  }
+
   /** Returns the offset at which the record for this id hash is, or would be inserted. */
-  #offsetOf(name: Buffer): number {
-    const start = name.readUInt32BE(0) // spares most calls of `compare`, which is slow
+  #offsetOf(name: Hash): number {
     let [low, high] = [0, this.#length / RECORD]
     while (low < high) {
       const middle = (low + high) >>> 1
-      const at = middle * RECORD
-      const order = start - this.#records.readUInt32BE(at) || name.compare(this.#records, at, at + HASH)
-      if (order > 0) low = middle + 1
+      if (this.#compare(name, middle * RECORD) > 0) low = middle + 1
       else high = middle
     }
     return low * RECORD
   }
 
-  #isAt(at: number, name: Buffer): boolean {
-    return at < this.#length && name.compare(this.#records, at, at + HASH) === 0
+  #isAt(at: number, one: Hash): boolean {
+    return at < this.#length && this.#compare(one, at) === 0
+  }
+
+  #compare(one: Hash, at: number): number {
+    let order = 0
+    for (let i = 0; order === 0 && i < HASH; i++) order = one.charCodeAt(i) - (this.#records[at + i] ?? 0)
+    return order
+  }
+
+  #write(at: number, one: Hash): void {
+    for (let i = 0; i < HASH; i++) this.#records[at + i] = one.charCodeAt(i)
   }
 }
 
 const HASH = 32
 const RECORD = 2 * HASH
 
-/**
- * Returns the SHA-256 hash of `bytes`. Asks node:crypto for a string and converts it, because asking for a
- * Buffer directly takes twice as long.
- */
-function sha256(bytes: Uint8Array | string): Buffer {
-  return Buffer.from(hash("sha256", bytes, "binary"), "latin1")
+/** The bytes of a SHA-256 hash as Latin-1 text. Creating and comparing Buffers would take longer than hashing. */
+type Hash = string
+
+function sha256(bytes: Uint8Array | string): Hash {
+  return hash("sha256", bytes, "binary")
 }
 
-function indexOf(name: Buffer): number {
-  return name.readUInt16BE(0) >>> 4
+function indexOf(name: Hash): number {
+  return (name.charCodeAt(0) << 4) | (name.charCodeAt(1) >>> 4)
 }
 
 function groupDigest(buckets: ReadonlyArray<Digest>, group: number): Digest {

@@ -60,6 +60,15 @@ describe("a state digest", () => {
     expect(tree.takeChanges().size).toBe(0)
   })
 
+  it("has fixed digests, also after its buckets have grown and shrunk", () => {
+    const rows = Array.from({ length: 20_000 }, (_, i) => [`row ${i}`, Buffer.from(`bytes ${i}`)] as const)
+    const tree = treeOf(rows)
+    for (const [row] of rows.slice(2000)) tree.delete(row)
+    expect(tree.root()).toBe("c2fc0989f9d5b920d0111eea99e25a2b11e4f0c4c813723c33df0d17b3acf860")
+    expect(rows.slice(1999, 2001).map(([row, bytes]) => tree.holds(row, bytes))).toEqual([true, false])
+    expect(tree.holds("row 0", Buffer.from("other"))).toBe(false)
+  })
+
   it("can be verified bucket by bucket", () => {
     const rows = Array.from({ length: 500 }, (_, i) => [`row ${i}`, Buffer.from(`bytes ${i}`)] as const)
     const tree = treeOf(rows)
