@@ -53,12 +53,18 @@ export class ActorDirectory {
     this.#keys.remove(id)
   }
 
-  expiredTombstones(nowMs: number): ReadonlyArray<{ readonly type: string; readonly key: string }> {
-    return this.#tombstones.expired(nowMs).flatMap((id) => parseActorRowId(id) ?? [])
+  expiredTombstones(
+    nowMs: number,
+    countMax: number,
+  ): ReadonlyArray<{ readonly type: string; readonly key: string }> {
+    return this.#tombstones.expired(nowMs, countMax).flatMap((id) => parseActorRowId(id) ?? [])
   }
 
-  allTombstones(): ReadonlyArray<{ readonly type: string; readonly key: string }> {
-    return [...this.#tombstones.ids()].flatMap((id) => parseActorRowId(id) ?? [])
+  *allTombstones(): Generator<{ readonly type: string; readonly key: string }> {
+    for (const id of this.#tombstones.ids()) {
+      const actor = parseActorRowId(id)
+      if (actor !== undefined) yield actor
+    }
   }
 
   keysOf(type: string): BucketKeys {

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter } from "@lockstep/core"
+import { bucketOf, ByteReader, ByteWriter, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
 import { IdempotencyCache, type KeyRetention } from "./idempotency-cache.ts"
 
 /** Stands in for the row of a deleted actor in a list of changes. Test with {@link isDeletedRow}. */
@@ -56,47 +56,130 @@ export function contentsOfTombstone(row: Uint8Array): Uint8Array {
   return reader.raw(reader.remaining)
 }
 
-/** The tombstones among a set of rows, with the times at which they expire. */
+/**
+ * The tombstones among a set of rows, with the times at which they expire. A partition may have millions, so their ids
+ * are kept as bytes outside the heap, by checkpoint bucket.
+ */
 export class TombstoneIndex {
-  readonly #expiries = new Map<string, number>()
+  #buckets: Array<TombstoneBucket | undefined> = []
+  #size = 0
   /** No tombstone expires before this time. */
   #earliestMs = Number.POSITIVE_INFINITY
 
   get size(): number {
-    return this.#expiries.size
+    return this.#size
   }
 
-  has(id: string): boolean {
-    return this.#expiries.has(id)
+  /** `bucket` is the id's bucket, if the caller knows it. */
+  has(id: string, bucket?: number): boolean {
+    return this.#size > 0 && this.#buckets[bucket ?? bucketOf(id)]?.has(id) === true
   }
 
-  ids(): Iterable<string> {
-    return this.#expiries.keys()
+  *ids(): Generator<string> {
+    for (const bucket of this.#buckets) yield* bucket?.idsExpiredBy(Number.POSITIVE_INFINITY) ?? NONE
   }
 
   /** Records the new value of a row, whether or not it is a tombstone. */
   update(id: string, row: Uint8Array | undefined): void {
-    if (row === undefined || !isTombstone(row)) {
-      if (this.#expiries.size > 0) this.#expiries.delete(id)
-      return
-    }
-    const expiresMs = new ByteReader(row.subarray(TOMBSTONE_PREFIX.length)).varint()
-    this.#expiries.set(id, expiresMs)
-    this.#earliestMs = Math.min(this.#earliestMs, expiresMs)
+    const isAdded = row !== undefined && isTombstone(row)
+    if (!isAdded && this.#size === 0) return
+    const index = bucketOf(id)
+    if (this.#buckets[index]?.delete(id) === true) this.#size--
+    if (isAdded) {
+      const expiresMs = new ByteReader(row.subarray(TOMBSTONE_PREFIX.length)).varint()
+      if (this.#buckets.length === 0) this.#buckets = Array.from({ length: STATE_TREE_BUCKET_COUNT })
+      ;(this.#buckets[index] ??= new TombstoneBucket()).add(id, expiresMs)
+      this.#earliestMs = Math.min(this.#earliestMs, expiresMs)
+      this.#size++
+    } else if (this.#buckets[index]?.isEmpty === true) this.#buckets[index] = undefined
   }
 
-  /** Returns the ids of up to `countMax` expired tombstones. They stay in the index until they are updated. */
+  /**
+   * Returns the ids of up to `countMax` expired tombstones. They stay in the index until they are updated. The choice
+   * does not depend on the order in which they were added.
+   */
   expired(nowMs: number, countMax = Number.POSITIVE_INFINITY): ReadonlyArray<string> {
     if (nowMs < this.#earliestMs) return NONE
     const ids: Array<string> = []
     let earliestMs = Number.POSITIVE_INFINITY
-    for (const [id, expiresMs] of this.#expiries) {
-      earliestMs = Math.min(earliestMs, expiresMs)
-      if (expiresMs <= nowMs && ids.push(id) >= countMax) return ids
+    for (const bucket of this.#buckets) {
+      if (bucket === undefined) continue
+      for (const id of bucket.idsExpiredBy(nowMs).toSorted()) if (ids.push(id) >= countMax) return ids
+      earliestMs = Math.min(earliestMs, bucket.earliestMs)
     }
     this.#earliestMs = earliestMs
     return ids
   }
 }
 
+/** A list of records, each with an id in UTF-8 between two marks, and a time. UTF-8 never contains a mark. */
+class TombstoneBucket {
+  /** No tombstone of this bucket expires before this time. */
+  earliestMs = Number.POSITIVE_INFINITY
+  #bytes: Buffer = Buffer.alloc(0)
+  #length = 0
+
+  get isEmpty(): boolean {
+    return this.#length === 0
+  }
+
+  has(id: string): boolean {
+    return this.#find(markedId(id)) >= 0
+  }
+
+  add(id: string, expiresMs: number): void {
+    const marked = markedId(id)
+    const length = this.#length + marked.length + TIME_BYTES
+    if (length > this.#bytes.length) this.#resize(length)
+    this.#bytes.set(marked, this.#length)
+    this.#length = this.#bytes.writeDoubleLE(expiresMs, length - TIME_BYTES)
+    this.earliestMs = Math.min(this.earliestMs, expiresMs)
+  }
+
+  delete(id: string): boolean {
+    const marked = markedId(id)
+    const [at, size] = [this.#find(marked), marked.length + TIME_BYTES]
+    if (at < 0) return false
+    this.#bytes.copyWithin(at, at + size, this.#length)
+    this.#length -= size
+    if (2 * this.#length < this.#bytes.length) this.#resize(this.#length)
+    return true
+  }
+
+  idsExpiredBy(nowMs: number): ReadonlyArray<string> {
+    if (nowMs < this.earliestMs) return NONE
+    const ids: Array<string> = []
+    this.earliestMs = Number.POSITIVE_INFINITY
+    for (let start = 0; start < this.#length;) {
+      const end = this.#bytes.indexOf(Mark.End, start)
+      const expiresMs = this.#bytes.readDoubleLE(end + 1)
+      if (expiresMs <= nowMs) ids.push(this.#bytes.toString("utf8", start + 1, end))
+      this.earliestMs = Math.min(this.earliestMs, expiresMs)
+      start = end + 1 + TIME_BYTES
+    }
+    return ids
+  }
+
+  /** A row's id is longer than a time, so no match can begin inside one. */
+  #find(marked: Buffer): number {
+    const at = this.#bytes.indexOf(marked)
+    return at + marked.length < this.#length ? at : -1
+  }
+
+  #resize(length: number): void {
+    const bytes = Buffer.alloc(Math.ceil(1.25 * length))
+    this.#bytes.copy(bytes, 0, 0, this.#length)
+    this.#bytes = bytes
+  }
+}
+
+const Mark = { Start: 0xfe, End: 0xff } as const
+const TIME_BYTES = 8
 const NONE: ReadonlyArray<never> = []
+
+function markedId(id: string): Buffer {
+  const bytes = Buffer.from(` ${id} `)
+  bytes[0] = Mark.Start
+  bytes[bytes.length - 1] = Mark.End
+  return bytes
+}

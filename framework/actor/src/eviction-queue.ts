@@ -1,3 +1,4 @@
+import { remainsOf } from "./actor-directory.ts"
 import type { ResidentActor } from "./resident-actor.ts"
 
 /** Estimated memory per actor beyond its state: wrapper objects, map and queue entries, and its key. */
@@ -14,6 +15,8 @@ export type MemoryLevel = "enough" | "low"
 export class EvictionQueue {
   readonly #bytesMax: number
   readonly #queue = new Set<ResidentActor>()
+  /** Tombstones are rarely read again, so they leave as soon as they are stored. */
+  readonly #tombstones = new Set<ResidentActor>()
   #bytes = 0
 
   constructor(bytesMax: number) {
@@ -26,6 +29,7 @@ export class EvictionQueue {
     if (bytes === 0) return
     resident.checkpointBytes = bytes + IN_MEMORY_ACTOR_OVERHEAD_BYTES
     resident.checkpointSeq = seq
+    if (remainsOf(resident) !== undefined) return void this.#tombstones.add(resident)
     this.#queue.add(resident)
     this.#bytes += resident.checkpointBytes
   }
@@ -37,6 +41,11 @@ export class EvictionQueue {
    * an object can take many times the size of its row.
    */
   evict(seq: number, memory: MemoryLevel, tryEvict: (resident: ResidentActor) => boolean): void {
+    for (const resident of this.#tombstones) {
+      if (resident.checkpointSeq > seq) break
+      tryEvict(resident) // the next checkpoint records one that stays
+      this.#tombstones.delete(resident)
+    }
     const bytesMax = memory === "low" ? Math.min(this.#bytesMax, this.#bytes / 2) : this.#bytesMax
     for (const resident of this.#queue) {
       if (this.#bytes <= bytesMax || resident.checkpointSeq > seq) return
@@ -45,6 +54,7 @@ export class EvictionQueue {
   }
 
   #forget(resident: ResidentActor): void {
+    if (this.#tombstones.size > 0) this.#tombstones.delete(resident)
     if (this.#queue.delete(resident)) this.#bytes -= resident.checkpointBytes
   }
 }

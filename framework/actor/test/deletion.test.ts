@@ -13,9 +13,13 @@ import {
   KEYS_METHOD,
   Query,
   Replicated,
+  TombstoneIndex,
 } from "@lockstep/actor"
 import { ActorError, bucketOf, decodeOutcomes, encode, type Outcome } from "@lockstep/core"
+import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
+import { runs } from "../../core/test/runs.ts"
+import { tombstoneOf } from "../src/deletion.ts"
 import { EncodedActor, FrozenActor } from "../src/row.ts"
 import { mode, returned, Stage, START_MS } from "./stage.ts"
 
@@ -109,6 +113,70 @@ describe.each<Determinism>(["guarded", "checked"])("an actor in a %s table", (de
     expect(stage.send(Notes, "alice", "close", keyed("k", ""))).toEqual(returned(0))
     stage.pass(2 * DAY_MS)
     expect(stage.call(Notes, "all")).toEqual(returned(["new"]))
+  })
+})
+
+describe("many tombstones that expire together", () => {
+  const COUNT = 300
+  const buried = (order: "forward" | "reverse", semantics?: number): Stage => {
+    const stage = new Stage("guarded", Notes)
+    stage.semantics = semantics
+    const keys = Array.from({ length: COUNT }, (_, i) => `é ${i}`)
+    for (const key of order === "forward" ? keys : keys.toReversed())
+      stage.actors.restore({ type: "Notes", key, bytes: tombstoneOf(START_MS + 60_000, new Uint8Array()) })
+    stage.pass(DAY_MS)
+    return stage
+  }
+
+  it("go a few at a time, and the same ones at each replica", () => {
+    const [one, other] = [buried("forward"), buried("reverse")]
+    for (const left of [COUNT - 128, COUNT - 256, 0]) {
+      for (const stage of [one, other]) stage.call(Notes, "all")
+      expect([one.actors.resident, one.digest]).toEqual([left, other.digest])
+    }
+  })
+
+  it("go at once under the rules of 0.3.0", () => {
+    const stage = buried("forward", 5)
+    stage.call(Notes, "all")
+    expect(stage.actors.resident).toBe(0)
+  })
+})
+
+describe("a tombstone", () => {
+  it("leaves memory once it is stored, although the cache has room, and still answers", () => {
+    const [stage, disk] = [new Stage("guarded", Notes), new Map<string, Uint8Array>()]
+    const rowSource = { read: (_: string, key: string) => disk.get(key), rows: () => [] }
+    stage.noteChanges({ rowSource, bytesMax: 1e9 })
+    stage.callKey(Notes, "bob", "add", "kept")
+    stage.call(Notes, "add", "one")
+    stage.send(Notes, "alice", "close", keyed("k", ""))
+    for (const { key, bytes } of stage.takeChanges(1)) disk.set(key, bytes)
+    stage.actors.evictCheckpointed(1)
+    expect(stage.actors.resident).toBe(1)
+    expect(stage.send(Notes, "alice", "close", keyed("k", ""))).toEqual(returned(1))
+  })
+
+  it("is indexed like in a map, also beside others in its bucket", async () => {
+    const all = Array.from({ length: 20_000 }, (_, i) => actorRowId("N", `ÿ${i}`))
+    const ids = all.filter((id) => bucketOf(id) < 3)
+    const updates = fc.array(fc.tuple(fc.constantFrom(...ids), fc.option(fc.nat(9))), {
+      maxLength: 80,
+      size: "max",
+    })
+    const law = fc.property(updates, (given) => {
+      const [index, model] = [new TombstoneIndex(), new Map<string, number>()]
+      for (const [step, [id, atMs]] of given.entries()) {
+        index.update(id, atMs === null ? undefined : tombstoneOf(atMs, new Uint8Array()))
+        if (atMs === null) model.delete(id)
+        else model.set(id, atMs)
+        const expired = [...model.keys()].filter((one) => model.get(one)! <= step % 10)
+        expect(index.expired(step % 10).toSorted()).toEqual(expired.toSorted())
+      }
+      expect([index.size, new Set(index.ids())]).toEqual([model.size, new Set(model.keys())])
+      expect(ids.filter((id) => index.has(id))).toEqual(ids.filter((id) => model.has(id)))
+    })
+    await fc.assert(law, { numRuns: runs(100) })
   })
 })
 

@@ -81,3 +81,8 @@ export function hasBuiltIn(semantics: number, definition: ActorDefinition, name:
   if (name === "lockstep/state") return semantics >= 4
   return name !== "lockstep/values" || definition.semantics >= 5
 }
+
+/** Up to version 5, each call and each checkpoint removes all expired tombstones. */
+export function sweepsGradually(semantics: number): boolean {
+  return semantics > 5
+}
