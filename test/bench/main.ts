@@ -14,6 +14,7 @@ import { measureData } from "./data.ts"
 import { measureDeployed } from "./deployed.ts"
 import { FAULT_MODES, type FaultSelection, measureFaults } from "./faults.ts"
 import { measureGateway } from "./gateway.ts"
+import { GROWTH_FEATURES, measureGrowth } from "./growth.ts"
 import { measureIdleActors } from "./idle-actors.ts"
 import { measureLogLength } from "./log-length.ts"
 import { measureMerging } from "./merging.ts"
@@ -73,6 +74,12 @@ const SUBJECTS: Readonly<Record<string, Subject>> = {
   tables: measureTables,
   "tables/memory": measureTableMemory,
   data: measureData,
+  ...Object.fromEntries(
+    GROWTH_FEATURES.map((feature): [string, Subject] => [
+      `growth/${feature}`,
+      (scale, _, selection) => measureGrowth(feature, scale, selection),
+    ]),
+  ),
   sizes: measureSizes,
   recovery: measureRecovery,
   actors: measureActors,
@@ -95,9 +102,9 @@ Compare ratios between machines, not absolute figures.
   --json         print all figures as JSON
   --svg FILE     also write charts to FILE
   --against DIR  counts, service/clients, /batching and /lone compare with another checkout, built by npm ci
-  --mode M,...   faults: only these of ${FAULT_MODES.join(", ")}
+  --mode M,...   faults, growth: only these of ${FAULT_MODES.join(", ")}
   --fault F,...  faults: only these of ${MACHINE_FAULTS.join(", ")}
-  --runs N       faults: repeat each row, and give the median and the range (default: 1)
+  --runs N       faults, growth: repeat each row, and give the median and the range (default: 1)
 
   Subjects (default: all): ${Object.keys(SUBJECTS).join(", ")}
 
