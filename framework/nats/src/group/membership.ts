@@ -11,9 +11,9 @@ import { type Connection, LogUnavailable } from "../connection/connection.ts"
 import { readEnvelopes } from "../log/envelopes.ts"
 import {
   PROPOSED_ROSTER_METADATA_KEY,
-  rosterMetadataOf,
   rosterFromMetadata,
   type RosterWithLogPosition,
+  withRoster,
 } from "../log/roster-metadata.ts"
 import { jetStreamManagerOf } from "../log/stream.ts"
 import { updateStream } from "../log/stream-update.ts"
@@ -102,6 +102,6 @@ export function writeRosterToStreamMetadata(
   return updateStream(connection, streamName(log.group, log.partition), ({ metadata }) =>
     rosterFromMetadata(metadata).epoch > stated.roster.epoch
       ? {}
-      : { metadata: { ...metadata, ...rosterMetadataOf(stated) } },
+      : { metadata: withRoster(metadata, stated) },
   )
 }

@@ -6,6 +6,9 @@ import { Epoch, initialRoster, Malformed, ReplicaId, type Roster } from "@lockst
 /** Stream metadata key for the replicas that the group was created with. */
 export const INITIAL_REPLICAS_METADATA_KEY = "lockstep.replicas"
 const ROSTER_KEY = "lockstep.roster"
+/** Stream metadata key for the last rosters before the current one, oldest first. */
+const EARLIER_ROSTERS_KEY = "lockstep.earlier_rosters"
+const EARLIER_ROSTERS_MAX = 8
 /** Stream metadata key for the roster that an operator is about to append. Empty or absent if there is none. */
 export const PROPOSED_ROSTER_METADATA_KEY = "lockstep.proposed_roster"
 
@@ -55,6 +58,14 @@ export function proposedRosterOf(metadata: Readonly<Record<string, string>> = {}
   return roster.epoch === rosterFromMetadata(metadata).epoch + 1 ? roster : undefined
 }
 
+/** Returns the last rosters that the metadata has held before its current one, oldest first. Throws Malformed. */
+export function earlierRostersOf(
+  metadata: Readonly<Record<string, string>> = {},
+): ReadonlyArray<RosterWithLogPosition> {
+  const texts = metadata[EARLIER_ROSTERS_KEY]?.split(" ") ?? []
+  return texts.map((text) => parseRoster(EARLIER_ROSTERS_KEY, text))
+}
+
 function parseRoster(key: string, text: string): RosterWithLogPosition {
   try {
     const { epoch, voters, standbys, previous, since } = JSON.parse(text) as Roster & { since?: number } // every field is validated below
@@ -70,7 +81,24 @@ function parseRoster(key: string, text: string): RosterWithLogPosition {
   }
 }
 
-/** Encodes a roster and its log position as stream metadata. */
-export function rosterMetadataOf({ roster, since }: RosterWithLogPosition): Readonly<Record<string, string>> {
-  return { [ROSTER_KEY]: JSON.stringify({ ...roster, since }) }
+/**
+ * Returns the metadata with this roster and its log position. The roster that it replaces is kept, because its voters
+ * may have certified the only checkpoint that a late replica can fetch, and its entry may be truncated.
+ */
+export function withRoster(
+  metadata: Readonly<Record<string, string>> | undefined,
+  stated: RosterWithLogPosition,
+): Record<string, string> {
+  const earlier = [...earlierRostersOf(metadata), parseRosterMetadata(metadata)]
+    .filter(({ roster }) => roster.epoch < stated.roster.epoch)
+    .slice(-EARLIER_ROSTERS_MAX)
+  return {
+    ...metadata,
+    [ROSTER_KEY]: formatRoster(stated),
+    ...(earlier.length > 0 && { [EARLIER_ROSTERS_KEY]: earlier.map(formatRoster).join(" ") }),
+  }
+}
+
+function formatRoster({ roster, since }: RosterWithLogPosition): string {
+  return JSON.stringify({ ...roster, since })
 }

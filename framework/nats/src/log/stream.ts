@@ -8,7 +8,12 @@ import {
 import { PermissionViolationError } from "@nats-io/transport-node"
 import type { GroupName, Partition, Roster } from "@lockstep/core"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
-import { parseRosterMetadata, proposedRosterOf } from "./roster-metadata.ts"
+import {
+  earlierRostersOf,
+  parseRosterMetadata,
+  proposedRosterOf,
+  type RosterWithLogPosition,
+} from "./roster-metadata.ts"
 import { parseLogIdentity } from "../auth/signed-log.ts"
 import { streamName } from "./subjects.ts"
 
@@ -29,6 +34,7 @@ export async function readStreamState(
   readonly bytes: number
   readonly roster: Roster
   readonly rosterSince: number | undefined
+  readonly earlierRosters: ReadonlyArray<RosterWithLogPosition>
   /** The group's number of partitions. Only that of its first log is current. */
   readonly partitions: number
   readonly proposedRoster: Roster | undefined
@@ -59,6 +65,7 @@ export async function readStreamState(
     bytes,
     roster,
     rosterSince,
+    earlierRosters: earlierRostersOf(metadata),
     partitions: Number(metadata?.[PARTITIONS_METADATA_KEY] ?? 0),
     proposedRoster: proposedRosterOf(metadata),
     isLed: isLed(info),

@@ -15,6 +15,7 @@ import { signatureVerifierForLog } from "../auth/signed-log.ts"
 import { LeaderGate } from "./leader-gate.ts"
 import { type ServerWatch, serverWatchOf } from "./server-watch.ts"
 import { type LogLeader, readStreamState } from "./stream.ts"
+import type { RosterWithLogPosition } from "./roster-metadata.ts"
 import { streamName } from "./subjects.ts"
 
 /** A log's identity, bounds and roster at the time a reader attaches to it. */
@@ -26,6 +27,7 @@ export interface LogInfo {
   readonly bytes: number
   readonly roster: Roster
   readonly rosterSince: number | undefined
+  readonly earlierRosters: ReadonlyArray<RosterWithLogPosition>
 }
 
 interface LogTailHandlers {

@@ -113,7 +113,23 @@ describe("a group", () => {
       rosterSince: 17,
       lastSeq: 0,
     })
-    expect(await readStreamState(connection, "LOG_moved_0")).toMatchObject({ rosterSince: undefined })
+    expect(await readStreamState(connection, "LOG_moved_0")).toMatchObject({
+      rosterSince: undefined,
+      earlierRosters: [],
+    })
+  })
+
+  it("keeps the last eight rosters that its metadata has held, each once", async () => {
+    const partition = { group: GroupName("changed"), partition: Partition(0) }
+    await createGroup(connection, wanted("changed"))
+    for (const epoch of [2, 3, 4, 5, 6, 7, 8, 9, 9, 10, 10]) {
+      const roster = { epoch: Epoch(epoch), voters: [ReplicaId("r0")], standbys: [] }
+      await writeRosterToStreamMetadata(connection, partition, { roster, since: 10 * epoch })
+    }
+    const { earlierRosters } = await readStreamState(connection, "LOG_changed_0")
+    expect(earlierRosters.map(({ roster, since }) => [roster.epoch, since])).toEqual(
+      [2, 3, 4, 5, 6, 7, 8, 9].map((epoch) => [epoch, 10 * epoch]),
+    )
   })
 
   it("reads its roster from the log, in which the first valid roster of each epoch wins", async () => {

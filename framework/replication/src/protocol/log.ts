@@ -30,6 +30,8 @@ export interface LogConnectedInput {
   readonly roster?: Roster
   /** Log position of the entry that introduced `roster`, if known. */
   readonly rosterSince?: number | undefined
+  /** The last rosters before `roster`, oldest first, each with the position of its entry if that is known. */
+  readonly earlierRosters?: ReadonlyArray<{ readonly roster: Roster; readonly since: number | undefined }>
 }
 
 export type LogOutput =

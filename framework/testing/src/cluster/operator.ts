@@ -44,6 +44,7 @@ const BEHIND_ENTRIES_MAX = 20
 interface RosterCopy {
   readonly roster: Roster
   readonly rosterSince: number | undefined
+  readonly earlierRosters: ReadonlyArray<{ readonly roster: Roster; readonly since: number | undefined }>
 }
 
 interface SimulatedOperatorOptions {
@@ -151,7 +152,14 @@ export class SimulatedOperator {
   readCopy(): RosterCopy {
     const { random, staleRate } = this.#options
     const isStale = !this.#healed && this.#earlierCopies.length > 0 && random.chance(staleRate)
-    return isStale ? random.pick(this.#earlierCopies) : { roster: this.copy, rosterSince: this.copySince }
+    return isStale ? random.pick(this.#earlierCopies) : this.#currentCopy
+  }
+
+  get #currentCopy(): RosterCopy {
+    const earlierRosters = this.#earlierCopies
+      .filter(({ roster }) => roster.epoch < this.copy.epoch)
+      .map(({ roster, rosterSince }) => ({ roster, since: rosterSince }))
+    return { roster: this.copy, rosterSince: this.copySince, earlierRosters }
   }
 
   /** Appends a roster at once, and leaves the metadata as it is. */
@@ -189,7 +197,7 @@ export class SimulatedOperator {
   }
 
   #writeCopy(roster: Roster, since: number | undefined): void {
-    this.#earlierCopies.push({ roster: this.copy, rosterSince: this.copySince })
+    this.#earlierCopies.push(this.#currentCopy)
     this.copy = roster
     this.copySince = since
     if (this.announced?.epoch === this.copy.epoch) this.announced = undefined

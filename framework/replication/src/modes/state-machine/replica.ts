@@ -553,10 +553,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         `this replica cannot catch up: it needs log entries before entry ${firstSeq}, but those entries were deleted, and checkpoints are disabled`,
       )
     // The new voters may not have certified a checkpoint yet.
-    const roster =
-      log.rosterSince === undefined
-        ? undefined
-        : log.roster && this.#voter.predecessorOf(log.roster, firstSeq)
+    const roster = this.#voter.predecessorIn(log, firstSeq)
     const transfer =
       phase._tag === "Transferring"
         ? phase.transfer

@@ -10,6 +10,7 @@ import {
   type Roster,
   type VoteTraceSpanIds,
 } from "@lockstep/core"
+import type { LogConnectedInput } from "../../protocol/log.ts"
 import type { ReplicaOptions } from "../../protocol/mode.ts"
 import type { ProbationState, ReplicaRole } from "../../protocol/status.ts"
 
@@ -94,11 +95,20 @@ export class Voter {
   }
 
   /**
-   * Returns the earliest known roster from which a reader can follow the changes up to `next`, if the log begins at
-   * `firstSeq`. That is the roster of a checkpoint that the log continues, or else the one that `next` has replaced.
+   * Returns the earliest known roster from which a reader can follow the changes up to the log's current roster, if the
+   * log begins at `firstSeq`. That is the roster which the metadata names for that position, the roster of a checkpoint
+   * that the log continues, or else the one that the current roster has replaced.
    */
-  predecessorOf(next: Roster, firstSeq: number): Roster | undefined {
-    return [...this.#held, { roster: this.#roster, seq: -Infinity }]
+  predecessorIn(log: LogConnectedInput, firstSeq: number): Roster | undefined {
+    const { roster: next, rosterSince, earlierRosters = [] } = log
+    if (next === undefined || rosterSince === undefined) return undefined
+    // A roster may have ended before the log's start if the metadata lacks its successor.
+    const unbroken = earlierRosters.filter(
+      ({ roster }, i) => roster.epoch + earlierRosters.length - i === next.epoch,
+    )
+    const first = rosterSince < firstSeq ? undefined : unbroken.findLast(({ since = 0 }) => since < firstSeq)
+    const named = first === undefined ? [] : [{ roster: first.roster, seq: firstSeq }]
+    return [...this.#held, ...named, { roster: this.#roster, seq: -Infinity }]
       .toSorted((a, b) => a.roster.epoch - b.roster.epoch)
       .find(
         ({ roster: { epoch }, seq }) =>

@@ -153,6 +153,26 @@ describe("after a change of shard slots, shards", () => {
     expect(requests(first, unattested)).not.toEqual([]) // an earlier header on disk does
   })
 
+  it("are fetched on the certificate of a roster whose entry is truncated, if the metadata names that roster", () => {
+    const second: Roster = { epoch: Epoch(2), voters: [r0, r1, r2, r3], standbys: [] }
+    const third: Roster = { epoch: Epoch(3), voters: [r0, r1, r2], standbys: [r3] }
+    const said = { epoch: Epoch(2), seq: 100, chain: digest("chain"), state: digest("state"), durable: true }
+    const requests = (current: Roster, earlier: ReadonlyArray<Roster>): ReadonlyArray<ReplicaOutput> => {
+      const protocol = replica({ replica: r2 })
+      const earlierRosters = earlier.map((roster) => ({ roster, since: roster === first ? undefined : 90 }))
+      attach(protocol, { firstSeq: 100, lastSeq: 103, roster: current, rosterSince: 103, earlierRosters })
+      for (const [i, who] of [r0, r3].entries())
+        read(
+          protocol,
+          entry(101 + i, CORE_ENTRIES.encode("Attestation", { ...said, replica: who }), `replica.${who}`),
+        )
+      return ticks(protocol, 4).filter(({ _tag }) => _tag === "Request")
+    }
+    expect(requests(third, [first, second])).not.toEqual([])
+    expect(requests(third, [])).toEqual([]) // an earlier version of Lockstep has written the metadata
+    expect(requests({ ...third, epoch: Epoch(4) }, [first, second])).toEqual([]) // that roster may have ended long ago
+  })
+
   it("are stored for the replica's slot after a restart, with no stale shard taking precedence", () => {
     const second: Roster = { epoch: Epoch(2), voters: [r3, r0, r1], standbys: [] }
     const id = "actor\0T\0a"
