@@ -138,9 +138,11 @@ class GroupSurvey {
     }
     const answers = new Map(this.answers.filter(([replica]) => roster.voters.some((one) => one === replica)))
     const stated = roster.voters.map((voter) => answers.get(voter)?.quorum)
+    const quorum = provenQuorumOf(stated, rosterSizeOf(this.descriptor))
     return {
       roster,
-      quorum: provenQuorumOf(stated, rosterSizeOf(this.descriptor)),
+      quorum,
+      hasSoleVote: quorum === 1 && answers.values().some(({ decides }) => decides === "votes"),
       progress: new Map(
         Array.from(answers, ([voter, one]) => [voter, one.progress.get(partition) ?? UNSTARTED]),
       ),

@@ -33,6 +33,11 @@ export interface SplitPartitionView {
   readonly roster: Roster
   /** The number of voters that must report the same facts. */
   readonly quorum: number
+  /**
+   * Whether a state machine's single vote decides. One voter could then divide alone, and its disk would hold the only
+   * checkpoints of the children. If the others run a later build by then, nobody can compute those again.
+   */
+  readonly hasSoleVote?: boolean
   /** The latest answers, by replica. */
   readonly progress: ReadonlyMap<string, SplitProgress>
 }
@@ -247,16 +252,20 @@ export class SplitOperator {
     return why === undefined ? undefined : wait("starting", `${why} has not started`)
   }
 
-  /** Names a voter to wait for. Only a quorum is needed, and a voter that is down or slow delays the split only briefly. */
+  /**
+   * Names a voter to wait for. Only a quorum is needed, and a voter that is down or slow delays the split only briefly.
+   * If a single vote decides, all voters must have prepared.
+   */
   #awaitVoters(
-    name: string,
+    name: "prepared" | "started",
     members: ReadonlyArray<Member>,
     isReady: (progress: SplitProgress) => boolean,
   ): string | undefined {
     const laggards = members.flatMap(({ address, view }) => {
       const voters = view?.roster.voters ?? []
       const late = voters.filter((voter) => !isReady(view?.progress.get(voter) ?? { applied: 0 }))
-      const isNeeded = voters.length - late.length < (view?.quorum ?? 1)
+      const needsAll = name === "prepared" && view?.hasSoleVote === true
+      const isNeeded = needsAll || voters.length - late.length < (view?.quorum ?? 1)
       return late
         .filter((voter) => isNeeded || view?.progress.has(voter))
         .map((voter) => ({ isNeeded, text: `replica ${voter} of ${nameOf(address)}` }))

@@ -1,4 +1,4 @@
-import { Epoch, GroupName, initialRoster, ReplicaId } from "@lockstep/core"
+import { Epoch, GroupName, initialRoster, ReplicaId, type Roster } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import {
   formatAddress,
@@ -25,6 +25,7 @@ function actionsOf(
   group: GroupName,
   partitions: number,
   all: Record<string, Partial<SplitFacts>>,
+  view: { readonly roster?: Roster; readonly hasSoleVote?: boolean } = {},
 ): ReadonlyArray<string> {
   const operator = new SplitOperator({ group, partitions, tags: false, holdMsMax: 1000, graceMs: 0 })
   const open = { partitions: 1, attempts: [], decision: undefined, isDrained: false, roster, linked: [] }
@@ -35,7 +36,7 @@ function actionsOf(
       partitionAt: (address) => {
         const known = all[formatAddress(address)]
         const answer = { applied: 1, preparedFor: partitions, facts: known && { ...open, ...known } }
-        return { roster, quorum: 1, progress: new Map([[voter, answer]]) }
+        return { roster, quorum: 1, progress: new Map([[voter, answer]]), ...view }
       },
     },
     0,
@@ -54,6 +55,13 @@ describe("the operator of a split", () => {
     const held = { "shop/0": heldBy(second), "bank/0": heldBy(second) }
     expect(actionsOf(shop, 2, held)).toEqual(["Split to shop/0"])
     expect(actionsOf(shop, 4, held)).toEqual(["Release to shop/0"])
+  })
+
+  it("waits for every voter to prepare if a single vote decides, so that no child begins on one disk", () => {
+    const held = { "shop/0": heldBy(second), "bank/0": heldBy(second) }
+    const pair = initialRoster([voter, ReplicaId("b")])
+    expect(actionsOf(shop, 2, held, { roster: pair })).toEqual(["Split to shop/0"])
+    expect(actionsOf(shop, 2, held, { roster: pair, hasSoleVote: true })).toEqual([])
   })
 
   it("does not take the hold of an earlier attempt for its own", () => {

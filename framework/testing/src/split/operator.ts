@@ -83,7 +83,8 @@ export class SimulatedSplitCommand {
     const progress = this.#progress.get(partition) ?? new Map<string, SplitProgress>()
     this.#progress.set(partition, progress)
     const { operator, mode } = partition.world
-    return { roster: operator.readCopy().roster, quorum: witnessesOf(mode), progress }
+    const hasSoleVote = mode.traits.decides === "votes" && mode.quorum === 1
+    return { roster: operator.readCopy().roster, quorum: witnessesOf(mode), hasSoleVote, progress }
   }
 
   #ask(partition: SimulatedPartition): void {
