@@ -2,6 +2,7 @@ import type { Mutant } from "./mutant-list.ts"
 
 const STATED = "replication/src/modes/state-machine/active-build-tracker.ts"
 const TURN = "replication/src/modes/state-machine/build-cutover.ts"
+const STALEMATE = "replication/src/modes/state-machine/stalemate.ts"
 
 /** Deliberate bugs in rolling restarts, where the log decides which build executes. */
 export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
@@ -59,6 +60,26 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
     find: "(change !== undefined || wasProvisional) && !this.#stated.isProvisional",
     replace: "change !== undefined || wasProvisional",
     seed: 2,
+    seedsMax: 1500,
+    mode: "new-builds",
+  },
+  {
+    name: "stalemate-stays",
+    bug: "the two voters that execute during a rollout disagree, and neither executes the entries again",
+    file: STALEMATE,
+    find: 'lacksQuorum(latest) && !hasRecomputed ? "recompute" : undefined',
+    replace: "undefined",
+    seed: 72_000_040,
+    seedsMax: 1500,
+    mode: "new-builds",
+  },
+  {
+    name: "probation-outlasts-rollout",
+    bug: "a rebuilt voter waits for f+1 others, although only f execute",
+    file: STALEMATE,
+    find: "peers.length < quorum && !latest.isReplayed",
+    replace: "false",
+    seed: 72_000_021,
     seedsMax: 1500,
     mode: "new-builds",
   },

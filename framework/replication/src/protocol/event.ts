@@ -20,6 +20,8 @@ export type ReplicaEvent =
   | { readonly event: "waits"; readonly detail: string }
   /** All voters have attested the checkpoint at `seq`, and no quorum of them has the same state. */
   | { readonly event: "state-disputed"; readonly seq: number }
+  /** The voters that execute disagree, so this one executes the entries after the checkpoint at `seq` again. */
+  | { readonly event: "recomputing"; readonly seq: number }
   /** A command threw an unexpected error. */
   | ({ readonly event: "actor-threw" } & UncaughtError)
   | ({ readonly event: "salvaged" } & Salvage)

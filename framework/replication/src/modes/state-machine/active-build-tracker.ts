@@ -193,6 +193,11 @@ export class ActiveBuildTracker {
     })
   }
 
+  /** The voters that run the active build, and are not leaving. */
+  get executingVoters(): ReadonlyArray<ReplicaId> {
+    return this.#votersOn(this.#stated?.build)
+  }
+
   /** Whether `replica`, by announcing `build`, would take the log from a build that has a quorum without it. */
   wouldDisplace(replica: ReplicaId, build: Build): boolean {
     const active = this.#stated?.build
@@ -439,10 +444,14 @@ export class ActiveBuildTracker {
 
   /** Counts the voters that run this build and are not leaving. */
   #countVotersOn(build: Build | undefined, except?: ReplicaId): number {
+    return this.#votersOn(build).filter((voter) => voter !== except).length
+  }
+
+  #votersOn(build: Build | undefined): ReadonlyArray<ReplicaId> {
     return this.#roster.voters.filter((voter) => {
       const announcement = this.#announcements.get(voter)
-      return voter !== except && announcement?.isLeaving === false && isSameBuild(announcement.build, build)
-    }).length
+      return announcement?.isLeaving === false && isSameBuild(announcement.build, build)
+    })
   }
 
   #lastAnnouncedAt(build: Build): number {

@@ -32,6 +32,7 @@ import type { Voter } from "./voter.ts"
 import { type CheckpointQuorum, CheckpointAttestationTally } from "./attestation-tally.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { type AppliedEntry, type PartitionState } from "./partition-state.ts"
+import type { PeerComparison } from "./stalemate.ts"
 import { AppendBackoff } from "./append-backoff.ts"
 import { STATE_MACHINE_ENTRIES } from "./entries.ts"
 
@@ -168,6 +169,8 @@ export class CheckpointTracker {
   /** The position of the last checkpoint that this replica has written to disk. */
   #persistedSeq = 0
   #confirmedSeq = 0
+  /** The position of the checkpoint that this replica has started from. */
+  #restoredSeq = 0
   #ticks = 0
   readonly #backoff = new AppendBackoff()
   readonly #changes: ChangeTracker | undefined
@@ -251,7 +254,7 @@ export class CheckpointTracker {
     invariant(this.#lastSeq === 0, "a checkpoint is restored only at the start")
     const { header, state } = this.#state.restore(checkpoint, this.#checkpointer)
     const { seq, chain, roster, since, builds } = header
-    this.#lastSeq = seq
+    this.#lastSeq = this.#restoredSeq = seq
     const isAwaited = since === seq || builds !== undefined || this.#state.split.isDivided
     const { epoch } = roster
     // A whole copy is already on this replica's disk, if it has one. Shards must still be written.
@@ -332,9 +335,27 @@ export class CheckpointTracker {
   get isNeededEarly(): boolean {
     if (this.#voter.probation === "open") return this.#probationTicks >= PROBATION_TICKS
     if (this.#changedPages >= DELETED_ROWS_MIN && this.#quietTicks >= QUIET_TICKS) return true
-    if (this.#uncompared.ticks >= this.#uncompared.ticksMax) return true
+    if (this.#uncompared.ticks >= this.#uncompared.ticksMax || this.#hasMisattested) return true
     const loaded = this.#changes?.loaded ?? 0
     return this.#mayEvict && loaded > 0 && loaded >= this.#headroom
+  }
+
+  /** Whether this replica has healed since it attested its last checkpoint. Only a new checkpoint can tell the log. */
+  get #hasMisattested(): boolean {
+    const own = this.#taken.get(this.#lastSeq)
+    if (own?.isReplayed !== true || this.#lastSeq <= this.stable) return false
+    return (this.#stability.attested(this.#lastSeq, this.#options.replica) ?? own).state !== own.state
+  }
+
+  /** Compares this replica's checkpoints after the stable one with those of `peers`, where all of them have attested. */
+  readonly compareWith = (peers: ReadonlyArray<ReplicaId>): ReadonlyArray<PeerComparison> => {
+    const certifiedSeq = this.#state.cutover.rewindTarget?.certified.seq ?? 0
+    return [...this.#taken].flatMap(([seq, { state, isReplayed }]) => {
+      const attested = peers.flatMap((peer) => this.#stability.attested(seq, peer) ?? [])
+      if (seq <= Math.max(this.stable, certifiedSeq) || attested.length < peers.length) return []
+      const agreeing = attested.filter((one) => one.state === state).length
+      return { agreeing, isReplayed, isRecomputed: isReplayed && this.#restoredSeq <= certifiedSeq }
+    })
   }
 
   /** Brings the next checkpoint forward, because the voters' states may differ. */

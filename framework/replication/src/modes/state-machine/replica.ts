@@ -23,6 +23,7 @@ import { LogCursor, type LogViolation } from "../../replica/log-cursor.ts"
 import { HeldEntries } from "./held-entries.ts"
 import { PersistQueue } from "./persist-queue.ts"
 import { PeerGossip } from "./peer-gossip.ts"
+import { stalemateRemedyOf } from "./stalemate.ts"
 import { StateTransfer } from "./state-transfer.ts"
 import type { BuildCutover, DueCheckpoint } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
@@ -342,9 +343,22 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (announcement !== undefined) outputs.push({ _tag: "Append", bytes: announcement })
     const [due, waiver] = [this.#cutover.dueAs(this.#voter.role), this.#cutover.waiver]
     if (waiver !== undefined) outputs.push({ _tag: "Waive", bytes: waiver })
-    if (due === undefined) return
+    if (due !== undefined) this.#fetch(due, outputs)
+  }
+
+  #fetch(due: DueCheckpoint, outputs: Array<ReplicaOutput>): void {
     const from = due.certified.seq + 1
     outputs.push(...this.#beginTransfer({ from, searchFrom: from, due }).tick())
+  }
+
+  #endStalemate(outputs: Array<ReplicaOutput>): void {
+    if (!this.#isExecuting || this.#checkpoints.isTaking) return
+    const remedy = stalemateRemedyOf(this.#options.replica, this.#state, this.#checkpoints.compareWith)
+    if (remedy === "trust" && this.#voter.endProbation()) outputs.push({ _tag: "Trusted" })
+    const target = remedy === "recompute" ? this.#cutover.rewindTarget : undefined
+    if (target === undefined) return
+    outputs.push({ _tag: "Report", event: { event: "recomputing", seq: target.certified.seq } })
+    this.#fetch(target, outputs)
   }
 
   get #mayAppend(): boolean {
@@ -411,6 +425,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         this.#quarantines?.receive()
         if (this.#hasReadAll && this.#state.votesOnStuckCalls && this.#mayAppend)
           this.#verdicts.seekProof(outputs)
+        this.#endStalemate(outputs)
         break
       }
       default: // attachment and transfer inputs are handled in step(); the rest belong to other modes
@@ -602,7 +617,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (input._tag === "Entries") transfer.read(input.entries)
     else if (input._tag === "Answer") {
       const { staged, asks } = transfer.handleReply(input.from, input.answer)
-      const supersedes = transfer.takesOverAt === undefined // a takeover may read this replica's own checkpoint
+      const { supersedes } = transfer
       if (staged !== undefined) outputs.push({ _tag: "Stage", bucket: staged, supersedes })
       outputs.push(...asks)
     } else if (input._tag === "Tick") {

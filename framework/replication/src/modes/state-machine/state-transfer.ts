@@ -117,6 +117,11 @@ export class StateTransfer {
     return this.#due?.takesOverAt
   }
 
+  /** Whether the fetched rows may replace this replica's checkpoints, which a takeover or a rewind may still read. */
+  get supersedes(): boolean {
+    return this.takesOverAt === undefined && this.#due?.isOwn !== true
+  }
+
   /**
    * The specific checkpoint whose transfer the replica should abandon, because no peer has offered it for too
    * long, or because the peers have replaced it with a later one.

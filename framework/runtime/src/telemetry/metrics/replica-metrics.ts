@@ -267,6 +267,7 @@ export const INITIAL_HOST_EVENT_COUNTS: Readonly<
   "replica-slow": 0,
   "replica-well": 0,
   "lease-lengthened": 0,
+  recomputing: 0,
   "state-disputed": 0,
   "dead-letter": 0,
   "channel-stalled": 0,

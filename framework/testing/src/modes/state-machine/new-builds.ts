@@ -3,7 +3,7 @@ import { isReplicaFault } from "../../scenario/membership.ts"
 import { Random } from "../../scheduler/random.ts"
 import { generateStateMachineScenario } from "./generate.ts"
 import { stateMachineMode } from "./mode.ts"
-import { BUILD_NUMBERS } from "./rollout.ts"
+import { BUILD_NUMBERS, withCorruptedVoter } from "./rollout.ts"
 import { MEMORY_BIT_FLIP_FAULT, type PlannedRestart, type StateMachineScenario } from "./scenario.ts"
 import { maybeAddSurgeVoter } from "./surge.ts"
 
@@ -56,5 +56,5 @@ function generateNewBuildsScenario(seed: number, limits: ScenarioConstraints): S
       restarts: [...firstDay, ...rollouts],
     },
   }
-  return firstDay.length === 0 ? maybeAddSurgeVoter(scenario) : scenario
+  return withCorruptedVoter(firstDay.length === 0 ? maybeAddSurgeVoter(scenario) : scenario)
 }

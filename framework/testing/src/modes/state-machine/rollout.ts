@@ -74,10 +74,27 @@ export function maybeAddRollingRestart(world: StateMachineScenario, replicas: nu
   }
   return {
     ...world,
-    // a restarting replica uses up the fault budget, so drop the other replica faults
-    events: world.events.filter((event) => !isReplicaFault(event) && event.kind !== MEMORY_BIT_FLIP_FAULT),
+    // A restarting replica uses up the fault budget. A flipped bit stays, because the voters heal it.
+    events: world.events.filter((event) => !isReplicaFault(event)),
     rollout: { fromMs: rolloutStartMs(random, durationMs / 2), restarts },
   }
+}
+
+/** In half the worlds that have no liar, flips a bit in one voter's memory, shortly before the scenario's rollout or during it. */
+export function withCorruptedVoter(scenario: StateMachineScenario): StateMachineScenario {
+  const { rollout, liars, faultModel, faults, events, durationMs, seed } = scenario
+  if (rollout === undefined || faultModel !== "byzantine" || liars.length > 0) return scenario
+  const random = new Random(`corrupted voter ${seed}`)
+  if (!new Random(`is corrupted ${seed}`).chance(0.5)) return scenario
+  const atMs = Math.min(Math.max(0, rollout.fromMs + random.integer(-1000, 3000)), durationMs / 2)
+  const flip = {
+    kind: MEMORY_BIT_FLIP_FAULT,
+    atMs,
+    durationMs: 0,
+    target: random.integer(0, 2 * faults),
+    amount: 0,
+  }
+  return { ...scenario, events: [...events, flip].toSorted((a, b) => a.atMs - b.atMs) }
 }
 
 /** Returns the start of a rollout. Many begin among the log's first entries, before any build is active. */
