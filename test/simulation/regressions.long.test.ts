@@ -19,6 +19,12 @@ pin({ mode: "state-machine", tables: true }, [
   [100_366, "a replica that resets just before an upgrade leaves probation, so that the upgrade can finish"],
 ])
 
+pin({ mode: "new-builds" }, [
+  [72_000_021, "a rebuilt voter leaves probation although a rollout leaves it only one peer"],
+  [72_000_040, "two voters that disagree during a rollout execute the entries again"],
+  [72_001_542, "the oracle knows that a checkpoint before the first build withdraws confirmations"],
+])
+
 pin({ mode: "new-builds", transactions: true }, [
   [89_102_738, "explains an error by a fault that begins just before the world ends"],
 ])

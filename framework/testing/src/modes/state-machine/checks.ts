@@ -191,7 +191,11 @@ function verdictsOf({ world }: StateMachineRun): ReadonlyArray<Verdict> {
 function activationsOf({ world, rollout }: StateMachineRun): ReadonlyArray<BuildActivation> {
   return rollout === undefined
     ? []
-    : buildActivationsIn(world.log.entries(), { votes: world.mode.quorum, roster: world.genesis })
+    : buildActivationsIn(world.log.entries(), {
+        votes: world.mode.quorum,
+        roster: world.genesis,
+        earlyCheckpoints: rollout.earlyCheckpoints,
+      })
 }
 
 /**

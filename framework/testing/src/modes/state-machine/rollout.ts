@@ -114,6 +114,8 @@ export class SimulatedRollout {
   readonly #log: SimulatedLog
   readonly #correctVoters: () => ReadonlyArray<number>
   readonly #builds = new Map<number, number>()
+  /** The positions of the checkpoints that replicas have taken before the log named a build. */
+  readonly earlyCheckpoints = new Set<number>()
   /** Number of completed restarts. */
   done = 0
   /** Whether an operator steps in. Within f faults, a rollout must never need one. */
@@ -301,7 +303,7 @@ export function withBuildNumberInResults(
 /** Returns the builds that a log activates, in order. */
 export function buildActivationsIn(
   entries: ReadonlyArray<Entry>,
-  of: { readonly votes: number; readonly roster: Roster },
+  of: { readonly votes: number; readonly roster: Roster; readonly earlyCheckpoints: ReadonlySet<number> },
 ): ReadonlyArray<BuildActivation> {
   const stated = new ActiveBuildTracker({ ...of, semantics: SEMANTICS_VERSION })
   const activations: Array<BuildActivation> = []
@@ -311,6 +313,7 @@ export function buildActivationsIn(
     const envelope = STATE_MACHINE_ENTRIES.read(entry)
     const news = stated.read(entry.seq, timeNs, envelope)
     if (news !== undefined) activations.push(news)
+    if (of.earlyCheckpoints.has(entry.seq)) stated.withdrawConfirmations()
     if (envelope?._tag !== "Reconfiguration") continue
     const context = { source: entry.source, current: roster, quorum: of.votes }
     if (rosterRejectionReason(envelope.roster, context) !== undefined) continue

@@ -144,6 +144,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
         // Until the log names a build, a header lists the classes of the replica's own build, and is not attested.
         if (output._tag === "Persist" && (rollout === undefined || namesBuild(output.changes)))
           this.#compareCheckpoint(index, output.changes)
+        else if (output._tag === "Persist") rollout?.earlyCheckpoints.add(output.changes.seq)
         if (output._tag === "Install") {
           const { seq, header } = output.checkpoint
           this.#compareCheckpoint(index, { seq, state: digest(header) })
