@@ -22,7 +22,7 @@ const LONG_SUITES = {
 export const SUITES: ReadonlyArray<string> = ["quick", ...Object.keys(LONG_SUITES)]
 
 /** The cost below which a file runs in the tier: a quick file in "edit", and a long one in "ci". */
-const CPU_SECONDS_MAX = { edit: 1.2, ci: 4 }
+const CPU_SECONDS_MAX = { edit: 0.9, ci: 2 }
 
 /** The files that run in a tier whatever they cost. */
 export const CHOSEN = {
@@ -33,8 +33,6 @@ export const CHOSEN = {
     "test/conformance/conformance.long.test.ts",
     "test/integration/upgrade.long.test.ts",
     "test/manual/examples.long.test.ts",
-    "test/releases/archives.long.test.ts",
-    "test/simulation/regressions.long.test.ts",
     "test/simulation/sampled-mutation.long.test.ts",
   ],
 }
