@@ -1,0 +1,33 @@
+import { type ActorContext, Command, primaryBackup, Query, Replicated, stateMachine, Table } from "lockstep"
+
+class Pages {
+  lines = new Table<number, string>()
+
+  /** Writes 600 kB. */
+  @Command()
+  scan(): void {
+    for (let i = 0; i < 160; i++) this.lines.set(this.lines.size, "a scanned page".padEnd(3900, "."))
+  }
+
+  @Command()
+  scanAll(count: number, context: ActorContext): void {
+    for (let i = 0; i < count; i++) context.send(this.constructor as typeof Book, `b${i}`).scan()
+  }
+
+  @Query()
+  size(): number {
+    return this.lines.size
+  }
+}
+
+@Replicated({ name: "Book", mode: stateMachine({ faults: 0, faultModel: "crash" }), messaging: true })
+export class Book extends Pages {}
+
+@Replicated({
+  name: "PrimaryBook",
+  mode: primaryBackup({ replication: "synchronous", replicas: 2, inSyncMin: 1, leaseMs: 10_000 }),
+  messaging: true,
+})
+export class PrimaryBook extends Pages {}
+
+export const actors = [process.env["BOOK"] === "PrimaryBook" ? PrimaryBook : Book]
