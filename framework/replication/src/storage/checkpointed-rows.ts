@@ -418,8 +418,11 @@ export class CheckpointedRows {
     const step = this.#releasing?.next()
     if (step === undefined) return
     if (step.done === true) this.#releasing = undefined
-    for (const [id, bytes] of inOneBuffer(step.value.filter((row) => isActorRowId(row[0]))))
-      this.#cache.set(id, bytes)
+    // The rows of deleted actors are rarely read again.
+    const isCached = ([id, bytes]: readonly [string, Uint8Array]): boolean =>
+      isActorRowId(id) && this.#isActor(id, bytes)
+    for (const row of step.value) if (!isCached(row)) this.#cache.delete(row[0])
+    for (const [id, bytes] of inOneBuffer(step.value.filter(isCached))) this.#cache.set(id, bytes)
   }
 
   /**

@@ -34,3 +34,24 @@ it("releases the rows of a large checkpoint in steps, and keeps the changes betw
   expect(Array.from(rows.all(), ([id]) => id)).toEqual([LAST])
   expect(IDS.map((id) => rows.get(id)?.[1])).toEqual(IDS.map((id) => (id === LAST ? 2 : 1)))
 })
+
+it("caches no stored tombstone, and forgets the cached row of a deleted actor", () => {
+  const [stored, reads] = [new Map<string, Uint8Array | undefined>(), Array<string>()]
+  const shelf = { read: (id: string) => (reads.push(id), stored.get(id)), rows: () => [] }
+  const rows = new CheckpointedRows({ shelf } as unknown as ReplicaOptions)
+  const store = (position: number, values: ReadonlyArray<Uint8Array | undefined>): void => {
+    for (const [i, bytes] of values.entries()) rows.change(IDS[i], bytes, position)
+    rows.begin({ position, log: 0 }, () => Buffer.of())
+    while (rows.needsContinue()) {
+      rows.proceed(position)
+      for (const [id, bytes] of rows.complete()?.rows ?? []) stored.set(id, bytes)
+    }
+    for (const [id, bytes] of rows.complete()?.rows ?? []) stored.set(id, bytes)
+    rows.persisted(position)
+  }
+  const tombstone = Buffer.from("\u0000\u0001\u0014the actor is deleted\u0005", "latin1")
+  store(1, [rowOf(1), rowOf(1), rowOf(1)])
+  store(2, [rowOf(2), tombstone, undefined])
+  expect(IDS.slice(0, 3).map((id) => rows.get(id)?.at(-1))).toEqual([2, 5, undefined])
+  expect(reads).toEqual([IDS[1]])
+})

@@ -28,9 +28,9 @@ export class PreparedStatements {
     this.checkpoint = prepare("SELECT * FROM checkpoint WHERE seq = ?")
     this.row = prepare(`SELECT ${BYTES_SQL} FROM row WHERE bucket = ? AND id = ? ORDER BY seq DESC LIMIT 1`)
     this.bucketRows = prepare(
-      `SELECT ${ID_AS_BLOB_SQL}, ${BYTES_SQL} FROM row WHERE bucket = ? AND seq <= ? ORDER BY id, seq`,
+      `SELECT ${ID_SQL}, ${BYTES_SQL} FROM row WHERE bucket = ? AND seq <= ? ORDER BY id, seq`,
     )
-    this.ids = prepare(`SELECT ${ID_AS_BLOB_SQL} FROM row WHERE bucket = ? AND id >= ? AND id < ?`)
+    this.ids = prepare(`SELECT ${ID_SQL} FROM row WHERE bucket = ? AND id >= ? AND id < ?`)
     this.buckets = prepare(`SELECT bucket, ${DIGEST_SQL} FROM bucket WHERE seq <= ? ORDER BY bucket, seq`)
     this.digest = prepare(
       `SELECT ${DIGEST_SQL} FROM bucket WHERE bucket = ? AND seq <= ? ORDER BY seq DESC LIMIT 1`,
@@ -63,15 +63,7 @@ export function keepFromSql(seq: number): string {
     DELETE FROM staged`
 }
 
-/**
- * SQL expression that selects a row's id as bytes instead of text. Ids contain NUL characters, and Node
- * versions before 24.16 truncate a text column at the first NUL.
- */
-export const ID_AS_BLOB_SQL = "CAST(coalesce(id, '') AS BLOB) AS name"
 /** One flipped bit can change the type of a stored value. With these casts, it only fails to match its digest. */
+export const ID_SQL = "CAST(coalesce(id, '') AS TEXT) AS name"
 export const BYTES_SQL = "CAST(bytes AS BLOB) AS bytes"
 const DIGEST_SQL = "CAST(digest AS TEXT) AS digest"
-
-export function decodeRowId(name: Uint8Array): string {
-  return Buffer.from(name.buffer, name.byteOffset, name.byteLength).toString("utf8")
-}

@@ -13,7 +13,7 @@ import {
   StoreDamaged,
 } from "@lockstep/replication"
 import { openDatabase, removeDatabase, type RowSizeCategory, pageBytesOf } from "./database.ts"
-import { decodeRowId, ID_AS_BLOB_SQL, BYTES_SQL, keepFromSql, PreparedStatements } from "./statements.ts"
+import { ID_SQL, BYTES_SQL, keepFromSql, PreparedStatements } from "./statements.ts"
 import { createCopy } from "./set-aside.ts"
 import { Installation } from "./installation.ts"
 import { checksumOf, type HeaderRow, StoredCheckpoints, verifiedHeaderRow } from "./stored-checkpoints.ts"
@@ -164,11 +164,10 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
   *rows(): Generator<readonly [string, Uint8Array]> {
     // The versions of a row are adjacent, newest first.
     let last: string | undefined
-    const sql = `SELECT ${ID_AS_BLOB_SQL}, ${BYTES_SQL} FROM row ORDER BY bucket, id, seq DESC`
+    const sql = `SELECT ${ID_SQL}, ${BYTES_SQL} FROM row ORDER BY bucket, id, seq DESC`
     try {
       for (const row of this.#database.prepare(sql).iterate()) {
-        const { name, bytes } = row as unknown as VersionRow // matches the SQL schema
-        const id = decodeRowId(name)
+        const { name: id, bytes } = row as unknown as VersionRow // matches the SQL schema
         if (id !== last && bytes !== null) yield [id, bytes]
         last = id
       }
@@ -188,7 +187,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     const rows = this.#namingDamage(() =>
       this.#statements.ids.all(bucket, prefix, `${prefix.slice(0, -1)}\u0001`),
     )
-    return rows.map((row) => decodeRowId(row["name"] as Uint8Array)) // matches the SQL schema
+    return rows.map((row) => row["name"] as string) // matches the SQL schema
   }
 
   manifest(seq: number): ReturnType<CheckpointTransferSource["manifest"]> {
@@ -214,12 +213,12 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
    */
   repair(seq: number, index: number, { digest, rows }: StagedBucket): void {
     const { setRow, setBucket } = this.#statements
-    const select = `SELECT ${ID_AS_BLOB_SQL}, CAST(seq AS REAL) AS at, ${BYTES_SQL} FROM row WHERE bucket = ?`
+    const select = `SELECT ${ID_SQL}, CAST(seq AS REAL) AS at, ${BYTES_SQL} FROM row WHERE bucket = ?`
     this.#transaction(() => {
       const [oldest, newest] = [this.#oldest, this.#newest()?.seq ?? seq]
       const found = this.#database.prepare(select).all(index) as unknown as Array<VersionRow & { at: number }> // as selected
       const sound = found.filter(({ at }) => Number.isInteger(at) && at >= 0 && at <= newest)
-      const byId = Map.groupBy(sound, ({ name }) => decodeRowId(name))
+      const byId = Map.groupBy(sound, ({ name }) => name)
       this.#database.prepare("DELETE FROM row WHERE bucket = ?").run(index)
       for (const id of new Set([...byId.keys(), ...rows.keys()])) {
         if (unlessMalformed(() => bucketOfRow(id)) !== index) continue
@@ -369,10 +368,10 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
   }
 
   get #stagedByIndex(): Map<number, Digest> {
-    const sql = `SELECT digest, ${ID_AS_BLOB_SQL} FROM staged GROUP BY digest`
+    const sql = `SELECT digest, ${ID_SQL} FROM staged GROUP BY digest`
     return (this.#staged ??= new Map(
-      (this.#database.prepare(sql).all() as unknown as Array<{ digest: Digest; name: Uint8Array }>) // as selected
-        .map(({ digest, name }) => [bucketOfRow(decodeRowId(name)), digest]),
+      (this.#database.prepare(sql).all() as unknown as Array<{ digest: Digest; name: string }>) // as selected
+        .map(({ digest, name }) => [bucketOfRow(name), digest]),
     ))
   }
 
@@ -577,7 +576,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     if (this.#oldest === this.#newest()?.seq) return // the query would read every row
     for (const row of this.#database
       .prepare(
-        `SELECT bucket, ${ID_AS_BLOB_SQL}, seq, bytes IS NULL AS gone FROM row WHERE seq > ? ORDER BY bucket, id, seq`,
+        `SELECT bucket, ${ID_SQL}, seq, bytes IS NULL AS gone FROM row WHERE seq > ? ORDER BY bucket, id, seq`,
       )
       .iterate(this.#oldest)) {
       const { seq, bucket, name, gone } = row as unknown as ChangeRow // matches the SQL schema
@@ -585,7 +584,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
       changed.set(seq, changes)
       let last = changes.at(-1)
       if (last?.bucket !== bucket) changes.push((last = { bucket, present: [], gone: [] }))
-      last[gone === 1 ? "gone" : "present"].push(decodeRowId(name))
+      last[gone === 1 ? "gone" : "present"].push(name)
     }
   }
 
@@ -662,7 +661,7 @@ type Synced = keyof typeof SYNC_SQL
 
 /** One version of a row. `bytes` is null if the row was deleted. */
 interface VersionRow {
-  readonly name: Uint8Array
+  readonly name: string
   readonly bytes: Uint8Array | null
 }
 
@@ -675,7 +674,7 @@ interface BucketChanges {
 
 interface ChangeRow {
   readonly bucket: number
-  readonly name: Uint8Array
+  readonly name: string
   readonly seq: number
   readonly gone: number
 }

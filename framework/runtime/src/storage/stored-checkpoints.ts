@@ -2,7 +2,7 @@ import zlib from "node:zlib"
 import { bucketDigest, type Digest, Malformed, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
 import type { CheckpointTransferSource } from "@lockstep/replication"
 import { openSqlite } from "./sqlite.ts"
-import { decodeRowId, PreparedStatements } from "./statements.ts"
+import { PreparedStatements } from "./statements.ts"
 
 /** Reads the checkpoints in a database, bucket by bucket. */
 export class StoredCheckpoints implements CheckpointTransferSource {
@@ -40,8 +40,7 @@ export class StoredCheckpoints implements CheckpointTransferSource {
   bucket(seq: number, index: number): ReadonlyMap<string, Uint8Array> {
     const rows = new Map<string, Uint8Array>()
     for (const row of this.#statements.bucketRows.iterate(index, seq)) {
-      const { name, bytes } = row as { readonly name: Uint8Array; readonly bytes: Uint8Array | null } // matches the SQL schema
-      const id = decodeRowId(name)
+      const { name: id, bytes } = row as { readonly name: string; readonly bytes: Uint8Array | null } // matches the SQL schema
       if (bytes === null) rows.delete(id)
       else rows.set(id, bytes)
     }

@@ -434,7 +434,7 @@ export class CheckpointTracker {
       this.#partial === undefined || this.#changes === undefined,
       "a checkpoint is complete before the next one begins",
     )
-    this.#actors.removeExpiredTombstones(Number(position.timeNs / 1_000_000n))
+    this.#actors.removeExpiredTombstones(Number(position.timeNs / 1_000_000n), this.#state.cutover.semantics)
     this.#changes?.mark(position.seq, this.#state.cutover.semantics)
     this.#checkpointer.gather({
       sessions: this.#sessions.takeChanges(),
