@@ -40,7 +40,7 @@ it("caches no stored tombstone, and forgets the cached row of a deleted actor", 
   const shelf = { read: (id: string) => (reads.push(id), stored.get(id)), rows: () => [] }
   const rows = new CheckpointedRows({ shelf } as unknown as ReplicaOptions)
   const store = (position: number, values: ReadonlyArray<Uint8Array | undefined>): void => {
-    for (const [i, bytes] of values.entries()) rows.change(IDS[i], bytes, position)
+    for (const [i, id] of IDS.slice(0, 3).entries()) rows.change(id, values[i], position)
     rows.begin({ position, log: 0 }, () => Buffer.of())
     while (rows.needsContinue()) {
       rows.proceed(position)
