@@ -25,7 +25,7 @@ export class Book extends Pages {}
 
 @Replicated({
   name: "PrimaryBook",
-  mode: primaryBackup({ replication: "synchronous", replicas: 2, inSyncMin: 1, leaseMs: 10_000 }),
+  mode: primaryBackup({ replication: "synchronous", replicas: 2, inSyncMin: 1, timing: { leaseMs: 10_000 } }),
   messaging: true,
 })
 export class PrimaryBook extends Pages {}

@@ -171,10 +171,10 @@ export class Job {
   #loadAll(): void {
     for (const { actor: index, member } of this.execution.commands) {
       if (this.#isCrowdedAt(this.#end) || (this.#end > 0 && this.#isPast(this.#migrationsUntilMs))) break
-      this.#end++
       const target = this.execution.actors[index]
       let actor = this.actors[index]
-      if (target === undefined || actor === undefined) continue
+      if (target === undefined || actor === undefined) break
+      this.#end++
       if (actor._tag === "Postponed" || actor._tag === "Quarantined")
         this.actors[index] = actor = this.#load(target, member)
       if (actor._tag === "Loaded") actor.end = this.#end

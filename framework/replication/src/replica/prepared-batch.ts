@@ -1,4 +1,5 @@
 import {
+  type ActorToExecute,
   type ActorDefinition,
   type ExecutionRequest,
   type ExecutionResult,
@@ -70,6 +71,25 @@ export function prepareBatchForExecution(batch: Batch): PreparedBatch {
     return { actor, member, args, trace: commandTraceOf(batch, command) }
   })
   return { batch, actors, commands }
+}
+
+/** One execution reads no further actor beyond this size, because a batch of small calls can name many large ones. */
+const READ_BYTES_MAX = 16 * 1024 * 1024
+
+/** Returns the first actors of a batch with their rows. The executor postpones the commands from the first other one on. */
+export function readActorRows(
+  actors: PreparedBatch["actors"],
+  read: (id: string) => Uint8Array | undefined,
+): ReadonlyArray<ActorToExecute> {
+  const loaded: Array<ActorToExecute> = []
+  let bytes = 0
+  for (const { type, key, id } of actors) {
+    if (bytes >= READ_BYTES_MAX) break
+    const row = read(id)
+    bytes += row?.length ?? 0
+    loaded.push({ type, key, id, row })
+  }
+  return loaded
 }
 
 /** Pairs an execution's result rows with their actors, omits the actors that did not change, and adds the pages. */

@@ -1,7 +1,10 @@
+import { Command, Query, Replicated } from "@lockstep/actor"
 import { primaryBackup } from "@lockstep/replication"
 import { expect, it } from "vitest"
+import { value } from "../../harness/call.ts"
 import { Cluster } from "../../harness/cluster.ts"
 import { LITTLE_ROOM } from "../../harness/sessions.ts"
+import { LinkedGroups, SYNCHRONOUS } from "./linked-groups.ts"
 
 it("a long-running command does not block others, however large their results are", () => {
   const group = new Cluster(primaryBackup({ replication: "synchronous" }), { sessionLimits: LITTLE_ROOM })
@@ -19,4 +22,34 @@ it("a long-running command does not block others, however large their results ar
   for (const end of group.lingering.splice(0)) end()
   group.run()
   expect(long.outcome?._tag).toBe("Returned")
+})
+
+@Replicated({ name: "Scan", mode: SYNCHRONOUS, group: "near" })
+class Scan {
+  text = ""
+
+  @Command()
+  fill(): void {
+    this.text = "x".repeat(1024 * 1024)
+  }
+
+  @Query()
+  size(): number {
+    return this.text.length
+  }
+}
+
+it("reads only 16 MiB of actors for one execution, and the client sends the other calls again", () => {
+  const { near } = new LinkedGroups({ near: Scan })
+  const keys = Array.from({ length: 20 }, (_, i) => `s${i}`)
+  for (const key of keys) near.call("fill", key)
+  const [sizes, execute] = [new Array<number>(), near.execute.bind(near)]
+  near.execute = (node, output) => {
+    sizes.push(output.execution.actors.length)
+    execute(node, output)
+  }
+  const calls = keys.map((key) => near.client.issue("size", key))
+  near.advance(500)
+  expect(calls.map(value)).toEqual(keys.map(() => 1024 * 1024))
+  expect(sizes).toEqual([16, 4])
 })
