@@ -259,7 +259,8 @@ export class SimulatedReplica {
       const [writer, { decides }] = [this.#writer, this.#options.mode.traits]
       const applied = writer && decides === "votes" ? this.#protocol.status.applied : Infinity
       const outputs = hooks.step(this.#protocol, input, this.#now())
-      if (applied < Infinity && this.#protocol.status.applied > applied) writer?.checkExecution()
+      // The watchdog may have ended the process within the step.
+      if (applied < Infinity && (this.#protocol?.status.applied ?? 0) > applied) writer?.checkExecution()
       const end = outputs.findIndex(({ _tag }) => ENDING_OUTPUTS.has(_tag))
       const isLast = end < 0 || outputs.slice(end + 1).every(({ _tag }) => _tag === "Report")
       invariant(isLast, "only reports follow an output that ends a protocol instance")
