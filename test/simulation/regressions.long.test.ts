@@ -138,6 +138,7 @@ it("loses nothing when a kill blocks a rollout, and the old build returns", () =
   const aimed = {
     ...world,
     seed: 2,
+    groups: world.groups.map((group) => ({ ...group, each: { ...group.each, hasSlowWriters: false } })),
     operations: 10,
     lateRate: 0,
     aimedRate: 0,

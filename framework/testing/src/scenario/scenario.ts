@@ -50,6 +50,8 @@ export interface Scenario {
   readonly sessionLimits: SessionLimits
   /** Number of command batches that a replica executes between two checkpoints. 0 disables checkpoints. */
   readonly checkpointEveryBatches: number
+  /** Whether execution waits for slow checkpoint writers. Default: the seed decides. */
+  readonly hasSlowWriters?: boolean
   /**
    * Number of log entries before a checkpoint that are kept when the log is truncated. The log is truncated
    * only after f+1 replicas have stored the checkpoint, where f is the number of tolerated faulty replicas.

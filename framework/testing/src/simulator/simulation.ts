@@ -215,7 +215,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
             EFFECTIVELY_UNLIMITED,
             EFFECTIVELY_UNLIMITED,
           ]),
-          ...(new Random(`writers ${seed}`).chance(SLOW_WRITERS_SHARE) && { unwrittenBytesMax: 1000 }),
+          ...(hasSlowWriters(scenario) && { unwrittenBytesMax: 1000 }),
           replayBytesMin: new Random(`shortcut ${seed}`).chance(0.4) ? 0 : undefined,
           checkpointRows: new Random(`rows ${seed}/${index}`).pick([1, 3, EFFECTIVELY_UNLIMITED]),
         }),
@@ -322,4 +322,8 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
         this.network.send(to, from, "answer", "datagram", () => asking.answer(to, answer))
     })
   }
+}
+
+function hasSlowWriters(scenario: Scenario): boolean {
+  return scenario.hasSlowWriters ?? new Random(`writers ${scenario.seed}`).chance(SLOW_WRITERS_SHARE)
 }
