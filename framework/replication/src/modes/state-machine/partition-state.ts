@@ -23,7 +23,7 @@ import { BatchExecutor } from "./batch-executor.ts"
 import { BuildCutover } from "./build-cutover.ts"
 import type { Checkpointer, CheckpointHeader } from "./checkpoint.ts"
 import { CodeAgreement } from "./code-agreement.ts"
-import { votesOnStuckCalls } from "./earlier/rules.ts"
+import { countsRewrittenPages, votesOnStuckCalls } from "./earlier/rules.ts"
 import { UnrecordedCalls } from "./earlier/unrecorded-calls.ts"
 import { EntryBudget } from "./entry-budget.ts"
 import { STATE_MACHINE_ENTRIES, type StateMachineEnvelope } from "./entries.ts"
@@ -67,7 +67,7 @@ export interface AppliedEntry {
   readonly messages: number
   /** The number of rows that the entry has deleted, because they belong to the partition's children. */
   readonly prunedRows: number
-  /** The number of pages that the entry has added to the next checkpoint. */
+  /** The number of pages that the entry has added to the next checkpoint, and a share for each that it has written. */
   readonly changedPages: number
 }
 
@@ -278,12 +278,16 @@ export class PartitionState {
     this.gate.beginEntry(this.#cursor, this.votesOnStuckCalls ? this.#options.watchdog?.watch : undefined)
     this.#budget.beginEntry(this.#semantics)
     const { pages } = this.actors
-    const pagesBefore = pages.changedCount
+    const [pagesBefore, bytesBefore] = [pages.changedCount, pages.writtenBytes]
     const result =
       envelope === undefined ? REJECTED : this.#apply(envelope, entry.source, wasAnswered, outputs)
     this.gate.endEntry()
     pages.checkIntact() // a run's condition may have read one
-    const [messages, changedPages] = [this.messaging?.takeExecuted() ?? 0, pages.changedCount - pagesBefore]
+    const written = pages.writtenBytes - bytesBefore
+    const rewrites =
+      written > 0 && countsRewrittenPages(this.#semantics) ? written / REWRITTEN_BYTES_PER_PAGE : 0
+    const messages = this.messaging?.takeExecuted() ?? 0
+    const changedPages = pages.changedCount - pagesBefore + rewrites
     return { envelope, result, messages, prunedRows: this.#prunedRows, changedPages }
   }
 
@@ -458,6 +462,12 @@ export class PartitionState {
     return this.#shadow?.semantics ?? this.cutover.semantics
   }
 }
+
+/**
+ * Writing this many bytes of pages counts like one more changed page. A restart repeats each write since the last
+ * checkpoint, and calls with idempotency keys write the same few pages again and again.
+ */
+const REWRITTEN_BYTES_PER_PAGE = 8192
 
 const DONE: EntryResult = { _tag: "Done" }
 const REJECTED: EntryResult = { _tag: "Rejected" }

@@ -61,3 +61,8 @@ export function budgetsEntries(semantics: number): boolean {
 
 /** Without that budget, a batch's remaining commands are postponed once it has written this many bytes of pages. */
 export const EARLIER_BATCH_PAGE_BYTES_MAX = 32 * 1024 * 1024
+
+/** Whether every write of a page brings the next checkpoint closer. Earlier rules count only a page's first one. */
+export function countsRewrittenPages(semantics: number): boolean {
+  return semantics >= 6
+}
