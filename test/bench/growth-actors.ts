@@ -15,12 +15,17 @@ import {
 
 export const MODE_VARIABLE = "BENCH_GROWTH_MODE"
 
-/** Each mode has its smallest group. */
+/** Each mode has its smallest group. The long lease spares a busy machine a failover. */
 export const MODES = {
   stateMachine: { replicas: 1, mode: stateMachine({ faults: 0, faultModel: "crash" }) },
   primaryBackup: {
     replicas: 2,
-    mode: primaryBackup({ replication: "synchronous", replicas: 2, inSyncMin: 2 }),
+    mode: primaryBackup({
+      replication: "synchronous",
+      replicas: 2,
+      inSyncMin: 2,
+      timing: { leaseMs: 10_000 },
+    }),
   },
   multiMaster: { replicas: 2, mode: multiMaster({ conflicts: lastWriteWins(), replicas: 2 }) },
   leaderless: { replicas: 3, mode: leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() }) },

@@ -37,8 +37,8 @@ const FEATURES = {
   },
   keys: {
     "keys of one actor": (t) => t.each((i) => t.item(0, `first ${i}`).write(i)),
-    repeat: (t) => t.each((i) => t.item(0, `first ${i}`).write(i)),
     restart,
+    repeat: (t) => t.each((i) => t.item(0, `first ${i}`).write(i)),
   },
   tombstones: {
     "create with a key": (t) => t.each((i) => t.item(i, `first ${i}`).write(i)),
@@ -51,14 +51,11 @@ const FEATURES = {
     append: (t) => t.each((i) => t.shop().put(i, 1)),
     overwrite: (t) => t.each((i) => t.shop().put((i * 7919) % t.size, 1)),
     restart,
-    "take, in two calls": async (t) => [await t.shop().take(t.size / 2), await t.shop().take(t.size / 2)],
+    "take, in 20 calls": (t) => callAll({ calls: 20, open: 1 }, () => t.shop().take(t.size / 20)),
   },
   transactions: {
     append: (t) => t.each((i) => t.clerk().put(i)),
-    "take, in two": async (t) => [
-      await t.clerk().take(500, t.size / 1000),
-      await t.clerk().take(500, t.size / 1000),
-    ],
+    "take, in 20": (t) => callAll({ calls: 20, open: 1 }, () => t.clerk().take(50, t.size / 1000)),
   },
   timers: {
     set: (t) => t.each((i) => t.shop().remind(`timer ${i}`, MONTH_MS)),
@@ -149,7 +146,7 @@ type Costs = ReadonlyMap<string, Cost>
 async function costsOf(feature: Feature, mode: ModeName, size: number): Promise<Costs> {
   await using group = await BenchGroup.start({
     module: "growth-actors.ts",
-    checkpointEveryBatches: 1000,
+    checkpointEveryBatches: 10_000,
     replicas: MODES[mode].replicas,
     env: { [MODE_VARIABLE]: mode },
   })
