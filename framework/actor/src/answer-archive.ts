@@ -1,9 +1,9 @@
 import {
   ALL_KEYS,
+  binaryDigest,
   ByteReader,
   ByteWriter,
   changeTree,
-  digest,
   dropTree,
   findInTree,
   invariant,
@@ -40,7 +40,8 @@ export interface AnswerArchive {
 export interface ArchivedAnswer {
   readonly key: string
   readonly atMs: number
-  readonly bytes: Buffer
+  /** The answer's bytes as Latin-1 text. */
+  readonly text: string
 }
 
 const TreeId = { History: 0, Index: 1 } as const
@@ -69,9 +70,9 @@ export function withAnswers(
   const sweep = archive && sweepOf(archive, pages, SWEPT_PER_ANSWER * answers.length)
   const positions = new Map(sweep?.stale)
   let [timeMs, offset] = archive === undefined ? [0, 0] : [timeOf(archive.end), offsetOf(archive.end)]
-  const entries = answers.map(({ key, atMs, bytes }): PageEntry => {
+  const entries = answers.map(({ key, atMs, text }): PageEntry => {
     timeMs = Math.max(timeMs, atMs) // the next primary's clock may be behind
-    const entry = [positionOf(timeMs, offset), bytes.toString("latin1")] as const
+    const entry = [positionOf(timeMs, offset), text] as const
     positions.set(hashOf(key), entry[0])
     offset += weightOf(entry) + weightOf([entry[0], ""]) + HASH_BYTES
     return entry
@@ -162,7 +163,7 @@ function sweepOf(
 }
 
 function hashOf(key: string): string {
-  return Buffer.from(digest(key), "hex").toString("latin1", 0, HASH_BYTES)
+  return binaryDigest(key).slice(0, HASH_BYTES)
 }
 
 const position = Buffer.alloc(12)

@@ -38,6 +38,11 @@ const ROW_BYTES_MAX = MIB
 const ROW_SHARE_KEPT = 0.9
 const ANSWER_BYTES_MAX = 64 * 1024
 
+/** A row with more answers is encoded from its last encoding, unless more than this many have been added since. */
+const PATCHED_ANSWERS = 50
+/** Decoding a row takes about as long as searching its bytes this many times. */
+const SEARCHES_MAX = 8
+
 /** The budgets of one actor's archive. Only earlier execution rules evict. */
 const ARCHIVE_BYTES_MAX = { onDisk: 1024 * MIB, evicting: 128 * MIB, inMemory: 4 * MIB } as const
 
@@ -78,6 +83,9 @@ export class IdempotencyCache {
   #answers: Map<string, CachedOutcome> | undefined
   #bytes = 0
   #archive: AnswerArchive | undefined
+  /** The last encoding of `#answers`, and the changes at its two ends since. */
+  #patch: AnswersPatch | undefined
+  #searches = 0
 
   /** Throws Malformed. */
   constructor(row?: Uint8Array) {
@@ -97,8 +105,11 @@ export class IdempotencyCache {
   }
 
   get encoded(): Uint8Array {
-    // A primary encodes the row after every batch. An unchanged cache then costs only a byte copy.
-    return (this.#row ??= writeAnswers(this.#all, this.#archive))
+    // A primary encodes the row after every batch. That costs only copies of bytes, besides the batch's own answers.
+    if (this.#row !== undefined) return this.#row
+    const parts = this.#patch === undefined ? partsOf(this.#all) : patched(this.#patch)
+    this.#patch = this.#all.size > PATCHED_ANSWERS ? { parts, added: [], removed: [] } : undefined
+    return (this.#row = new Uint8Array(writeAnswers(parts, this.#archive)))
   }
 
   /** Throws Malformed. Only a cache that no replica has written needs this check. */
@@ -109,6 +120,7 @@ export class IdempotencyCache {
 
   /** Removes the expired entries. Returns the time at which the last entry expires, if any remain. */
   removeExpired(retention: KeyRetention): number | undefined {
+    this.#patch = undefined
     this.#expireArchive(retention)
     let newestMs = this.#archive && newestMsOf(this.#archive)
     for (const [key, { atMs }] of this.#all)
@@ -168,10 +180,13 @@ export class IdempotencyCache {
   ): void {
     const [all, { nowMs, pages }] = [this.#all, retention]
     this.#row = undefined
+    if (all.has(key) || this.#patch?.added.length === PATCHED_ANSWERS) this.#patch = undefined
     this.#delete(key)
     const outcome =
       outcomeBytes.length > ANSWER_BYTES_MAX ? tooLarge(outcomeBytes.length) : new Uint8Array(outcomeBytes)
-    all.set(copyString(key), { callDigest, passed, outcome, atMs: Math.floor(nowMs), owner })
+    const added = [copyString(key), { callDigest, passed, outcome, atMs: Math.floor(nowMs), owner }] as const
+    all.set(...added)
+    this.#patch?.added.push(added)
     this.#bytes += key.length + outcome.length
     this.#expireArchive(retention)
     if (this.#archive === undefined && !retention.mayBeginArchive) {
@@ -194,6 +209,7 @@ export class IdempotencyCache {
         taken.push(entry)
       }
       this.#delete(entry[0])
+      this.#patch?.removed.push(entry)
     }
     return taken
   }
@@ -209,7 +225,9 @@ export class IdempotencyCache {
   #find(key: string, { pages }: KeyRetention): CachedOutcome | undefined {
     // A search of the bytes spares decoding the row for a new key.
     const mayHave =
-      this.#answers !== undefined || (this.#row !== undefined && asBuffer(this.#row).includes(key))
+      this.#answers !== undefined ||
+      ++this.#searches > SEARCHES_MAX ||
+      (this.#row !== undefined && asBuffer(this.#row).includes(key))
     const recent = mayHave ? this.#all.get(key) : undefined
     const archived = recent === undefined && this.#archive && findArchived(this.#archive, pages, key)
     return archived ? readAnswers(archived).get(key) : recent
@@ -250,21 +268,59 @@ type KeyedOutcome = readonly [key: string, answer: CachedOutcome]
  */
 const SPECIAL = ""
 
-function writeAnswers(answers: Iterable<KeyedOutcome>, archive?: AnswerArchive): Uint8Array {
-  const [writer, owners] = [new ByteWriter(256), new ByteWriter(64)]
+/** The encoded entries of some answers, and their records in the last special entry. */
+interface AnswerParts {
+  readonly entries: Uint8Array
+  readonly notes: Uint8Array
+  /** The time of the last answer that has a note. */
+  readonly notedMs: number
+}
+
+/** Answers are `added` at the end, and `removed` from the start. */
+interface AnswersPatch {
+  readonly parts: AnswerParts
+  readonly added: Array<KeyedOutcome>
+  readonly removed: Array<KeyedOutcome>
+}
+
+/** A new writer for each answer would cost more than its encoding. */
+const scratch = { entries: new ByteWriter(), notes: new ByteWriter() }
+
+function partsOf(answers: Iterable<KeyedOutcome>): AnswerParts {
+  const { entries, notes } = scratch
+  entries.reset()
+  notes.reset()
+  let notedMs = 0
+  for (const [key, answer] of answers) {
+    writeAnswer(entries, key, answer)
+    const { owner, passed, atMs } = answer
+    if (owner !== undefined) writeNote(notes, key, atMs, owner)
+    if (passed !== undefined) writeNote(notes, key, atMs + 1, passed)
+    if ((owner ?? passed) !== undefined) notedMs = atMs
+  }
+  return { entries: entries.take(), notes: notes.take(), notedMs }
+}
+
+function patched({ parts, added, removed }: AnswersPatch): AnswerParts {
+  const [end, start] = [partsOf(added), partsOf(removed)]
+  const join = (part: "entries" | "notes"): Uint8Array =>
+    Buffer.concat([parts[part], end[part]]).subarray(start[part].length)
+  return {
+    entries: join("entries"),
+    notes: join("notes"),
+    notedMs: (end.notes.length > 0 ? end : parts).notedMs,
+  }
+}
+
+/** The result is valid until the next encoding. */
+function writeAnswers({ entries, notes, notedMs }: AnswerParts, archive?: AnswerArchive): Buffer {
+  const writer = scratch.entries
+  writer.reset()
   if (archive !== undefined)
     writeAnswer(writer, SPECIAL, { callDigest: encodeArchive(archive), outcome: new Uint8Array(), atMs: 0 })
-  let latestMs = 0
-  for (const [key, answer] of answers) {
-    writeAnswer(writer, key, answer)
-    const { owner, passed, atMs } = answer
-    if (owner !== undefined) writeNote(owners, key, atMs, owner)
-    if (passed !== undefined) writeNote(owners, key, atMs + 1, passed)
-    if ((owner ?? passed) !== undefined) latestMs = atMs
-  }
-  if (owners.length > 0)
-    writeAnswer(writer, SPECIAL, { callDigest: "", outcome: owners.view(), atMs: latestMs })
-  return new Uint8Array(writer.view())
+  writer.raw(entries)
+  if (notes.length > 0) writeAnswer(writer, SPECIAL, { callDigest: "", outcome: notes, atMs: notedMs })
+  return writer.view()
 }
 
 function writeNote(writer: ByteWriter, key: string, atMs: number, text: string): void {
@@ -281,7 +337,7 @@ function writeAnswer(writer: ByteWriter, key: string, { callDigest, outcome, atM
 }
 
 function archivedAnswerOf(entry: KeyedOutcome): ArchivedAnswer {
-  return { key: entry[0], atMs: entry[1].atMs, bytes: asBuffer(writeAnswers([entry])) }
+  return { key: entry[0], atMs: entry[1].atMs, text: writeAnswers(partsOf([entry])).toString("latin1") }
 }
 
 function readAnswer(reader: ByteReader): KeyedOutcome {

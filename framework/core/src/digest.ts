@@ -17,3 +17,8 @@ export const DIGEST_LENGTH = 64
 export function digest(bytes: Uint8Array | string): Digest {
   return hash("sha256", bytes, "hex") as Digest // a Digest is hexadecimal SHA-256
 }
+
+/** Returns the bytes of the SHA-256 digest as Latin-1 text. */
+export function binaryDigest(bytes: Uint8Array | string): string {
+  return hash("sha256", bytes, "binary")
+}

@@ -1,4 +1,4 @@
-import { digest, hash } from "./digest.ts"
+import { binaryDigest, digest } from "./digest.ts"
 import type { Digest } from "./ids.ts"
 
 /**
@@ -38,21 +38,21 @@ export class StateTree {
   }
 
   has(id: string): boolean {
-    const name = sha256(id)
+    const name = binaryDigest(id)
     return this.#buckets[indexOf(name)]?.has(name) === true
   }
 
   /** Whether the row with this id has exactly these bytes. */
   holds(id: string, bytes: Uint8Array): boolean {
-    const name = sha256(id)
-    return this.#buckets[indexOf(name)]?.has(name, sha256(bytes)) === true
+    const name = binaryDigest(id)
+    return this.#buckets[indexOf(name)]?.has(name, binaryDigest(bytes)) === true
   }
 
   /** Inserts or updates a row. Returns whether the tree changed. */
   set(id: string, bytes: Uint8Array): boolean {
-    const name = sha256(id)
+    const name = binaryDigest(id)
     const index = indexOf(name)
-    const change = (this.#buckets[index] ??= new Bucket()).set(name, sha256(bytes))
+    const change = (this.#buckets[index] ??= new Bucket()).set(name, binaryDigest(bytes))
     if (change === "same") return false
     if (change === "new") this.#size++
     this.#stale.add(index)
@@ -61,7 +61,7 @@ export class StateTree {
 
   /** Removes a row. Returns whether it existed. */
   delete(id: string): boolean {
-    const name = sha256(id)
+    const name = binaryDigest(id)
     const index = indexOf(name)
     if (this.#buckets[index]?.delete(name) !== true) return false
     this.#size--
@@ -110,13 +110,13 @@ export class StateTree {
 
 /** Returns the index of the bucket that a row permanently belongs to. */
 export function bucketOf(id: string): number {
-  return indexOf(sha256(id))
+  return indexOf(binaryDigest(id))
 }
 
 /** Returns the digest of a bucket that contains exactly these rows. */
 export function bucketDigest(rows: ReadonlyMap<string, Uint8Array>): Digest {
   const bucket = new Bucket()
-  for (const [id, bytes] of rows) bucket.set(sha256(id), sha256(bytes))
+  for (const [id, bytes] of rows) bucket.set(binaryDigest(id), binaryDigest(bytes))
   return bucket.digest()
 }
 
@@ -202,10 +202,6 @@ const RECORD = 2 * HASH
 
 /** The bytes of a SHA-256 hash as Latin-1 text. Creating and comparing Buffers would take longer than hashing. */
 type Hash = string
-
-function sha256(bytes: Uint8Array | string): Hash {
-  return hash("sha256", bytes, "binary")
-}
 
 function indexOf(name: Hash): number {
   return (name.charCodeAt(0) << 4) | (name.charCodeAt(1) >>> 4)

@@ -109,10 +109,10 @@ function* storedIn(
 ): Generator<PageEntry, undefined> {
   const { tree, buffer } = contents
   if (tree === undefined) return
-  contents.gaps ??= buffer.all.reduce(
-    (gaps, [key, value]) => (value === "" ? withGap(gaps, key, findInTree(tree, pages, key).nextKey) : gaps),
-    NO_GAPS,
-  )
+  contents.gaps ??= buffer.all.reduce((gaps, [key, value]) => {
+    const nextKey = value === "" ? findInTree(tree, pages, key).nextKey : undefined
+    return nextKey === undefined ? gaps : withGap(gaps, key, nextKey)
+  }, NO_GAPS)
   for (const part of rangesAround(contents.gaps, range, direction))
     yield* scanTree(tree, pages, part, direction)
 }

@@ -2,6 +2,7 @@ import type { ByteReader, ByteWriter } from "../bytes.ts"
 import { invariant } from "../invariant.ts"
 import { ALL_KEYS, type KeyRange } from "./key.ts"
 import {
+  childAt,
   childrenOf,
   countOf,
   divide,
@@ -50,27 +51,26 @@ export interface DiscardedSubtrees {
   lastPageOf(tree: number): number
 }
 
-/** The place of a key in a tree. */
-export interface TreePlace {
-  /** The number of the leaf to which the key belongs. */
-  readonly leaf: number
-  /** Undefined if the tree lacks the key. */
-  readonly value: string | undefined
-  /** If the tree has the key, this is the next one, or a bound above all keys. */
-  readonly nextKey: string
-}
+/** The place of a key in a tree. `leaf` is the number of the page to which the key belongs. */
+export type TreePlace =
+  | { readonly leaf: number; readonly value: undefined; readonly nextKey: undefined }
+  /** `nextKey` is the tree's next key, or a bound above all keys. */
+  | { readonly leaf: number; readonly value: string; readonly nextKey: string }
 
 export function findInTree({ id, root }: PageTree, pages: PageReader, key: string): TreePlace {
-  let [nextPage, nextAt]: [Buffer | undefined, number] = [undefined, 0]
-  for (let number = root; ;) {
-    const page = pages.read(id, number)
+  let nextPage: Buffer | undefined
+  let nextAt = 0
+  for (let leaf = root; ;) {
+    const page = pages.read(id, leaf)
     const at = floorIn(page, key)
-    if (at + 1 < countOf(page)) [nextPage, nextAt] = [page, at + 1]
-    if (levelOf(page) === 0) {
-      const value = keyAt(page, at) === key ? valueAt(page, at) : undefined
-      return { leaf: number, value, nextKey: nextPage ? keyAt(nextPage, nextAt) : ALL_KEYS.high }
+    if (at + 1 < countOf(page)) {
+      nextPage = page
+      nextAt = at + 1
     }
-    number = Number(valueAt(page, at))
+    if (levelOf(page) > 0) leaf = childAt(page, at)
+    else if (keyAt(page, at) !== key) return { leaf, value: undefined, nextKey: undefined }
+    else
+      return { leaf, value: valueAt(page, at), nextKey: nextPage ? keyAt(nextPage, nextAt) : ALL_KEYS.high }
   }
 }
 
@@ -85,7 +85,7 @@ export function* scanTree(
   const [first, last] = [floorIn(page, range.low), floorIn(page, range.high)]
   for (let i = first; i <= last; i++) {
     const at = direction === "forward" ? i : first + last - i
-    if (levelOf(page) > 0) yield* scanTree({ id, root: Number(valueAt(page, at)) }, pages, range, direction)
+    if (levelOf(page) > 0) yield* scanTree({ id, root: childAt(page, at) }, pages, range, direction)
     else {
       const key = keyAt(page, at)
       if (key >= range.low && key < range.high) yield [key, valueAt(page, at)]
@@ -206,7 +206,7 @@ class TreeEdit {
     }
     const replaced = new Map<number, ReadonlyArray<PageEntry>>()
     for (const [at, part] of Map.groupBy(changes, ([key]) => floorIn(page, key))) {
-      const children = this.change(Number(valueAt(page, at)), part, {
+      const children = this.change(childAt(page, at), part, {
         isFirst: place.isFirst && at === 0,
         isLast: place.isLast && at === countOf(page) - 1,
       })
@@ -224,7 +224,7 @@ class TreeEdit {
     const kept =
       level === 0
         ? entries.filter(([key]) => key >= low)
-        : [...this.trim(Number(valueAt(page, at)), low), ...entries.slice(at + 1)]
+        : [...this.trim(childAt(page, at), low), ...entries.slice(at + 1)]
     return this.#store(number, level, kept, ROOT)
   }
 

@@ -92,6 +92,14 @@ export function valueAt(page: Buffer, index: number): string {
   return page.toString("latin1", startOf(page, 2 * index + 1), startOf(page, 2 * index + 2))
 }
 
+/** Returns the number of an inner page's child. Reading the digits spares a string at each step of a search. */
+export function childAt(page: Buffer, index: number): number {
+  let number = 0
+  for (let at = startOf(page, 2 * index + 1), end = startOf(page, 2 * index + 2); at < end; at++)
+    number = 10 * number + (page[at] ?? 0) - 48
+  return number
+}
+
 export function entriesOf(page: Buffer): Array<PageEntry> {
   const text = page.toString("latin1")
   const entries: Array<PageEntry> = []
