@@ -2,9 +2,29 @@ import type { Mutant } from "./mutant-list.ts"
 
 const IN_WORLDS = { tables: true, seedsMax: 200 } as const
 const PAGES = "actor/src/resident-pages.ts"
+const WITHOUT_SCRUB = {
+  file: "replication/src/storage/scrubber.ts",
+  find: "this.#passAtMs ??= nowMs + this.#options.restMs",
+  replace: "this.#passAtMs = Infinity",
+}
 
 /** Deliberate bugs in tables and their pages. */
 export const TABLE_MUTANTS: ReadonlyArray<Mutant> = [
+  {
+    name: "voter-without-scrub",
+    bug: "a state machine's replica never verifies the rows that nobody reads",
+    ...WITHOUT_SCRUB,
+    ...IN_WORLDS,
+    seed: 4,
+  },
+  {
+    name: "primary-without-scrub",
+    bug: "a primary or a backup never verifies the rows that nobody reads",
+    ...WITHOUT_SCRUB,
+    ...IN_WORLDS,
+    mode: "primary-backup",
+    seed: 14,
+  },
   {
     name: "replay-crosses-flush",
     bug: "a rollback replays calls from before a flush, on the pages from after it",

@@ -4,10 +4,11 @@ import { excessiveExcuses } from "./excuses.ts"
 import { replays } from "./slices.ts"
 
 const DAMAGED = "page: damaged under a running replica"
+const SCRUBBED = "page: repaired by the scrubber"
 
 it.each([
-  ["state-machine", 60, [DAMAGED, "liar: wrong-state", "upgrade: stated"]],
-  ["primary-backup", 40, [DAMAGED]],
+  ["state-machine", 60, [DAMAGED, SCRUBBED, "liar: wrong-state", "upgrade: stated"]],
+  ["primary-backup", 40, [DAMAGED, SCRUBBED]],
   ["new-builds", 15, ["rollout: killed"]],
   ["service", 15, ["read: outside the log"]],
   ["splits", 4, []],

@@ -90,7 +90,8 @@ export function admitCommand(job: Job, index: number, actor: JobActor): Admitted
     return refuse("UnknownActor", `this group hosts no ${type}/${command.member}`)
   if (command.member === KEYS_METHOD.name && message === undefined && execution.keysOf) {
     const call = { args: new ByteReader(command.args), client: execution.client, callers, ownership }
-    const page = answerKeysCall(definition, call, execution.keysOf(definition.type))
+    const keysIn = execution.keysOf(definition.type)
+    const page = answerKeysCall(definition, call, (bucket) => job.pageSource.reading(() => keysIn(bucket)))
     if ("reason" in page) return refuse(page.reason, page.detail)
     outcomes.returned(page)
     return undefined

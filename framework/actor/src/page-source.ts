@@ -27,6 +27,15 @@ export class PageSource implements Pick<PageRows, "read"> {
     }
   }
 
+  /** Runs another read of the store, whose failure counts like that of a page. */
+  reading<Result>(read: () => Result): Result {
+    try {
+      return read()
+    } catch (error) {
+      return this.#fail(error)
+    }
+  }
+
   #fail(error: unknown): never {
     if (!isStackOverflow(error)) this.failure ??= { error }
     throw error

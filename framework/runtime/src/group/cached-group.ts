@@ -1,7 +1,8 @@
 import { existsSync, readFileSync } from "node:fs"
 import { dirname, join } from "node:path"
-import { Epoch, GroupName, Malformed, ReplicaId, type Roster } from "@lockstep/core"
+import { Epoch, GroupName, Malformed, ReplicaId, type Roster, unlessMalformed } from "@lockstep/core"
 import type { GroupDescriptor, GroupPurpose } from "@lockstep/nats"
+import { encodeJsonFile, readJsonFile } from "../storage/json-file.ts"
 import { replaceFileAtomically } from "../storage/synced.ts"
 import { createPrivateFolder } from "../storage/private-files.ts"
 
@@ -17,23 +18,22 @@ export class GroupDescriptorCache {
     this.#file = join(directory, `${of.group}-${of.replica}.group`)
   }
 
-  /**
-   * Returns the cached descriptor, or undefined if there is none. Throws Malformed if the file is corrupt.
-   */
+  /** Returns the cached descriptor. Returns undefined if it is missing or damaged, and the replica then needs the log. */
   read(): GroupDescriptor | undefined {
-    return existsSync(this.#file) ? decodeGroupDescriptor(readFileSync(this.#file)) : undefined
+    const fields = readJsonFile(this.#file)
+    return fields && unlessMalformed(() => decodeGroupDescriptor(Buffer.from(JSON.stringify(fields))))
   }
 
   /** Replaces the cached descriptor. The write is durable on return. */
   write(group: GroupDescriptor): void {
-    const text = encodeGroupDescriptor(group)
+    const text = encodeJsonFile(group)
     if (existsSync(this.#file) && readFileSync(this.#file, "utf8") === text) return
     createPrivateFolder(dirname(this.#file))
     replaceFileAtomically(this.#file, text)
   }
 }
 
-/** Encodes a group descriptor as JSON, for the cache file and for replies to clients. */
+/** Encodes a group descriptor as JSON, for replies to clients. */
 export function encodeGroupDescriptor(group: GroupDescriptor): string {
   return `${JSON.stringify(group, undefined, 2)}\n`
 }

@@ -1,4 +1,4 @@
-import { existsSync, readdirSync, readFileSync } from "node:fs"
+import { existsSync, readdirSync } from "node:fs"
 import { join } from "node:path"
 import { GroupName, Partition } from "@lockstep/core"
 import {
@@ -16,6 +16,7 @@ import { agree, agreeOnItems } from "../control/agree.ts"
 import { ask } from "../control/ask.ts"
 import { STATUS } from "../control/questions.ts"
 import type { GroupFacts } from "./class-split.ts"
+import { readJsonFile } from "../storage/json-file.ts"
 
 /** What a group's stream metadata says about it. */
 export interface RecordedFacts extends GroupFacts {
@@ -51,8 +52,8 @@ export function readStoredFacts(
   const files = existsSync(folder) ? readdirSync(folder) : []
   const ofPartition = files.filter((file) => file.startsWith(`${group}-0-${replica}.`))
   const has = (ending: RegExp): boolean => ofPartition.some((file) => ending.test(file))
-  const history = readJson(join(folder, `${group}-${replica}.shapes`))
-  const cached = readJson(join(folder, `${group}-${replica}.group`))
+  const history = readJsonFile(join(folder, `${group}-${replica}.shapes`))
+  const cached = readJsonFile(join(folder, `${group}-${replica}.group`))
   if (ofPartition.length === 0 && history === undefined) return undefined
   if (logId !== undefined && (history?.["logId"] ?? logId) !== logId) return undefined
   const shapes = history?.["shapes"]
@@ -60,15 +61,6 @@ export function readStoredFacts(
     classes: isClassShapeArray(shapes) ? shapes.map(({ type }) => type) : [],
     usesLog: cached === undefined ? has(/\.logs$/) || undefined : false,
     usesJournal: has(/\.(journal|lock)$/) || (has(/\.sqlite$/) && has(/\.logs$/) ? false : undefined),
-  }
-}
-
-/** Returns undefined if the file is missing or damaged. */
-export function readJson(file: string): Readonly<Record<string, unknown>> | undefined {
-  try {
-    return JSON.parse(readFileSync(file, "utf8")) ?? undefined
-  } catch {
-    return undefined // a missing or damaged file says nothing
   }
 }
 

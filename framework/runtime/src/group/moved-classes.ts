@@ -12,9 +12,9 @@ import {
 import { moveRefusalOf } from "../classes/class-data.ts"
 import { isClassShapeArray } from "../classes/class-shape.ts"
 import { agreeOnItems } from "../control/agree.ts"
+import { encodeJsonFile, readJsonFile } from "../storage/json-file.ts"
 import { replaceFileAtomically } from "../storage/synced.ts"
 import { GROUPS_FOLDER } from "./assignment.ts"
-import { readJson } from "./group-facts.ts"
 import { isFoundByName, isNamedByProject } from "./group-names.ts"
 import { askForHistories, namesIn } from "./history-exchange.ts"
 
@@ -75,7 +75,7 @@ export function checkMovedClasses(own: OwnFiles, groups: PlannedGroups): void {
     // A group that keeps another class rewrites its history when it starts.
     if (groups.some(({ group }) => group === from)) continue
     const moved = [...namesIn(contents["moved"]), ...moves.map(({ type }) => type)]
-    replaceFileAtomically(file, `${JSON.stringify({ ...contents, moved })}\n`)
+    replaceFileAtomically(file, encodeJsonFile({ ...contents, moved }))
   }
 }
 
@@ -162,7 +162,7 @@ function readHistories({ dataDir, replica }: OwnFiles): ReadonlyArray<HistoryFil
   const ending = `-${replica}.shapes`
   const files = [dataDir, ...pathsIn(join(dataDir, GROUPS_FOLDER))].flatMap(pathsIn)
   return files.flatMap((file) => {
-    const contents = file.endsWith(ending) ? readJson(file) : undefined
+    const contents = file.endsWith(ending) ? readJsonFile(file) : undefined
     const shapes = contents?.["shapes"]
     if (contents === undefined || !isClassShapeArray(shapes)) return []
     const gone = new Set([...namesIn(contents["removed"]), ...namesIn(contents["moved"])])

@@ -25,6 +25,7 @@ import {
   removalRefusalOf,
   storedShapesOf,
 } from "../classes/class-data.ts"
+import { encodeJsonFile, readJsonFile } from "../storage/json-file.ts"
 import { replaceFileAtomically } from "../storage/synced.ts"
 import { runAtOnce } from "../timing/time-slicer.ts"
 import { createPrivateFolder } from "../storage/private-files.ts"
@@ -141,9 +142,10 @@ export class ClassShapeHistory {
     const history: History = { shapes, hosted: this.#hosted, removed: this.removed }
     const text = encodeHistory(history, group)
     const file = fileOf(this.#replica)
-    if (file !== undefined && !(existsSync(file) && readFileSync(file, "utf8") === text)) {
+    const stored = encodeJsonFile(JSON.parse(text))
+    if (file !== undefined && !(existsSync(file) && readFileSync(file, "utf8") === stored)) {
       createPrivateFolder(dirname(file))
-      replaceFileAtomically(file, text)
+      replaceFileAtomically(file, stored)
     }
     serveHistory(this.#replica, text)
   }
@@ -200,8 +202,8 @@ function withoutRepeats(history: History["shapes"]): History["shapes"] {
 
 function read(replica: StartingReplica): History | undefined {
   const file = fileOf(replica)
-  if (file === undefined || !existsSync(file)) return undefined
-  return decodeHistory(readFileSync(file), replica.group)
+  const fields = file === undefined ? undefined : readJsonFile(file)
+  return fields && decodeHistory(Buffer.from(JSON.stringify(fields)), replica.group)
 }
 
 /**

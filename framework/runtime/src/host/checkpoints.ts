@@ -145,6 +145,11 @@ export class ReplicaCheckpoints {
     return this.#persister?.bytes
   }
 
+  /** The path of the database. Undefined without a `dataDir`. */
+  get file(): string | undefined {
+    return this.#persister?.file
+  }
+
   /** The checkpoints on disk, oldest first. Undefined without a `dataDir`. */
   get headers(): CheckpointPersister["headers"] | undefined {
     return this.#persister?.headers

@@ -1,6 +1,6 @@
 import { readdir, readFile, rename, rm, writeFile } from "node:fs/promises"
 import { join } from "node:path"
-import { encode } from "@lockstep/core"
+import { digest, encode } from "@lockstep/core"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { decodeObject, type Evidence } from "../reports/inspection.ts"
 import { fileStemOf } from "../storage/file-names.ts"
@@ -82,8 +82,9 @@ export class EvidenceStore {
     const dataDir = this.#dataDir
     if (dataDir === undefined) return
     for (const name of await this.#namesIn(dataDir)) {
-      const { format, logId, evidence } = decodeObject(await readFile(join(dataDir, name)))
-      if (format === undefined || logId !== this.#logId || name.endsWith(".new"))
+      const { format, logId, evidence, checksum } = decodeObject(await readFile(join(dataDir, name)))
+      const isDamaged = format === undefined || (checksum !== undefined && checksum !== digest(encode(evidence)))
+      if (isDamaged || logId !== this.#logId || name.endsWith(".new"))
         await rm(join(dataDir, name))
       else if (format === FORMAT) this.#records.set(name, evidence as Evidence) // written by `add`
     }
@@ -114,5 +115,5 @@ export class EvidenceStore {
 
 /** Returns the contents of a record's file. */
 function encodeEvidence(logId: string, evidence: Evidence): Buffer {
-  return encode({ format: FORMAT, logId, evidence })
+  return encode({ format: FORMAT, logId, evidence, checksum: digest(encode(evidence)) })
 }

@@ -3,6 +3,7 @@ import { writeFile } from "node:fs/promises"
 import { join } from "node:path"
 import type { Digest, GroupName, Partition } from "@lockstep/core"
 import type { ReplicaOptions, ReplicaStatus } from "@lockstep/replication"
+import { encodeJsonFile, readJsonFile } from "./json-file.ts"
 import { decodeSegmentHeader } from "./segment.ts"
 import { openSqlite } from "./sqlite.ts"
 import { fsyncDirectory, replaceFileAtomically } from "./synced.ts"
@@ -133,9 +134,7 @@ export class LogExecutionHistory {
   }
 
   #read(): Readonly<Record<string, ExecutedPosition>> {
-    return (this.#logs ??= existsSync(this.#file)
-      ? (JSON.parse(readFileSync(this.#file, "utf8")) as Record<string, ExecutedPosition>) // written by `#write`
-      : this.#inferFromFiles())
+    return (this.#logs ??= positionsIn(readJsonFile(this.#file)) ?? this.#inferFromFiles())
   }
 
   /**
@@ -143,12 +142,12 @@ export class LogExecutionHistory {
    */
   #write(executed: ExecutedPosition): void {
     this.#logs = this.#logsWith(executed)
-    replaceFileAtomically(this.#file, `${JSON.stringify(this.#logs, undefined, 2)}\n`)
+    replaceFileAtomically(this.#file, encodeJsonFile(this.#logs))
   }
 
   async #writeInBackground(executed: ExecutedPosition): Promise<void> {
     const [before, logs, unfinished] = [this.#logs, this.#logsWith(executed), `${this.#file}.next`]
-    await writeFile(unfinished, `${JSON.stringify(logs, undefined, 2)}\n`, { flush: true })
+    await writeFile(unfinished, encodeJsonFile(logs), { flush: true })
     if (this.#logs !== before) return rmSync(unfinished) // `#write` has overtaken this write
     renameSync(unfinished, this.#file)
     this.#logs = logs
@@ -162,7 +161,7 @@ export class LogExecutionHistory {
 
   /**
    * Infers from the checkpoint and journal files which logs this replica has executed. This is the fallback
-   * for a `dataDir` from an earlier version of Lockstep, which did not record that information in a `.logs` file.
+   * for a damaged `.logs` file, and for a `dataDir` from an earlier version of Lockstep, which wrote none.
    */
   #inferFromFiles(): Record<string, ExecutedPosition> {
     const logs: Record<string, ExecutedPosition> = {}
@@ -200,6 +199,11 @@ export class LogExecutionHistory {
       return undefined
     }
   }
+}
+
+function positionsIn(fields: object | undefined): Record<string, ExecutedPosition> | undefined {
+  const isValid = fields !== undefined && Object.values(fields).every((one) => Number.isSafeInteger(one?.seq))
+  return isValid ? (fields as Record<string, ExecutedPosition>) : undefined // written by `#write`
 }
 
 /**

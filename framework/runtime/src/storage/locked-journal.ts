@@ -1,7 +1,8 @@
+import { statSync, truncateSync } from "node:fs"
 import { join } from "node:path"
 import type { DatabaseSync } from "node:sqlite"
 import { Journal, type ReplicaJournal, type JournalListener } from "./journal.ts"
-import { openSqlite } from "./sqlite.ts"
+import { isCorruption, openSqlite } from "./sqlite.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { VolatileJournal } from "./volatile-journal.ts"
 import { fileStemOf } from "./file-names.ts"
@@ -51,12 +52,18 @@ const SQLITE_BUSY = 5
  */
 function acquireLock(dataDir: string, name: string): DatabaseSync {
   createPrivateFolder(dataDir)
-  const lock = openSqlite(join(dataDir, name))
+  const file = join(dataDir, name)
+  const lock = openSqlite(file)
   try {
     lock.exec("BEGIN EXCLUSIVE")
     return lock
   } catch (cause) {
     lock.close()
+    // The file is always empty. SQLite looks into it only if no other process holds the lock.
+    if (isCorruption(cause) && statSync(file).size > 0) {
+      truncateSync(file)
+      return acquireLock(dataDir, name)
+    }
     if (!(cause instanceof Error && "errcode" in cause && cause.errcode === SQLITE_BUSY)) throw cause
     throw new Error(
       `Another process is already running this replica with the data directory ${dataDir}. If that process is shutting down, retry after it has exited. Otherwise, give each replica its own dataDir.`,

@@ -1,8 +1,8 @@
-import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import type { QuarantineStatus } from "@lockstep/replication"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { isCall, isCount, type StuckConditions } from "./stuck-file.ts"
+import { encodeJsonFile, readJsonFile } from "./json-file.ts"
 import { replaceFileAtomically } from "./synced.ts"
 
 /** The local quarantine of one replica of a group. */
@@ -35,13 +35,13 @@ export class QuarantineFile {
   /** The change is durable on return. */
   change(changes: Partial<QuarantineFacts>): void {
     const facts = { ...this.#facts, ...changes }
-    replaceFileAtomically(this.#file, `${JSON.stringify({ format: FORMAT, ...facts }, null, 2)}\n`)
+    replaceFileAtomically(this.#file, encodeJsonFile({ format: FORMAT, ...facts }))
     this.#facts = facts
   }
 
   #read(): QuarantineFacts {
     try {
-      const { format, methods, unnamed, lifts } = JSON.parse(readFileSync(this.#file, "utf8"))
+      const { format, methods, unnamed, lifts } = Object(readJsonFile(this.#file))
       const isValid =
         format === FORMAT &&
         methods.every((one: QuarantineStatus) => isCall(one) && [one.strikes, one.untilMs].every(isCount)) &&

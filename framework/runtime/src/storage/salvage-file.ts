@@ -1,8 +1,9 @@
-import { readFileSync, rmSync } from "node:fs"
+import { rmSync } from "node:fs"
 import { join } from "node:path"
 import type { Salvage } from "@lockstep/actor"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
+import { encodeJsonFile, readJsonFile } from "./json-file.ts"
 import { replaceFileAtomically } from "./synced.ts"
 
 const FORMAT = 1
@@ -17,7 +18,7 @@ export class SalvageFile {
   constructor(dataDir: string | undefined, of: ReplicaLocation) {
     this.#file = dataDir && join(dataDir, `${fileStemOf(of)}.salvages.json`)
     this.#attempt((file) => {
-      const { format, sinceMs, salvages } = JSON.parse(readFileSync(file, "utf8"))
+      const { format, sinceMs, salvages } = Object(readJsonFile(file))
       if (format === FORMAT && Array.isArray(salvages) && sinceMs > 0) this.#kept = { sinceMs, salvages }
     })
   }
@@ -32,7 +33,7 @@ export class SalvageFile {
     if (salvages.length >= SALVAGES_MAX || salvages.some((one) => one.type === type && one.key === key))
       return
     this.#kept = { sinceMs: Date.now(), salvages: [...salvages, { type, key, path, reason }] }
-    this.#attempt((file) => replaceFileAtomically(file, JSON.stringify({ format: FORMAT, ...this.#kept })))
+    this.#attempt((file) => replaceFileAtomically(file, encodeJsonFile({ format: FORMAT, ...this.#kept })))
   }
 
   erase(): void {

@@ -266,6 +266,8 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     const { seq, header, rows, buckets } = changes
     const { setRow, setBucket } = this.#statements
     const changed = yield* groupByBucket(rows)
+    // A replica with a journal may take several checkpoints at one position.
+    const allChanged = [...(this.#changed.get(seq) ?? []), ...changed]
     let written = 0
     this.#begin(synced)
     try {
@@ -282,7 +284,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     } finally {
       this.#rollBack()
     }
-    this.#changed.set(seq, changed)
+    this.#changed.set(seq, allChanged)
     this.#forgetPruned()
   }
 

@@ -1,8 +1,8 @@
-import { existsSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import type { Execution, QuarantineStatus, StuckRecord } from "@lockstep/replication"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
+import { encodeJsonFile, readJsonFile } from "./json-file.ts"
 import { replaceFileAtomically } from "./synced.ts"
 
 /** The code and the limits under which a call was stuck. */
@@ -49,7 +49,7 @@ export class StuckFile {
   constructor(dataDir: string, of: ReplicaLocation & { readonly logId: string }) {
     this.#file = join(dataDir, `${fileStemOf(of)}.stuck.json`)
     this.#logId = of.logId
-    this.#facts = existsSync(this.#file) ? factsIn(readFileSync(this.#file, "utf8"), of.logId) : NO_FACTS
+    this.#facts = factsIn(readJsonFile(this.#file), of.logId)
   }
 
   get facts(): StuckFacts {
@@ -62,14 +62,14 @@ export class StuckFile {
     const { abstention, ...rest } = facts
     const records = [...facts.records, ...(abstention ? [{ ...ABSTENTION, ...abstention }] : [])]
     const stored = { format: FORMAT, logId: this.#logId, ...rest, records }
-    replaceFileAtomically(this.#file, `${JSON.stringify(stored, null, 2)}\n`)
+    replaceFileAtomically(this.#file, encodeJsonFile(stored))
     this.#facts = facts
   }
 }
 
-function factsIn(text: string, logId: string): StuckFacts {
+function factsIn(fields: object | undefined, logId: string): StuckFacts {
   try {
-    const { format, logId: own, records, skipped = [], provenFrom, writers } = JSON.parse(text)
+    const { format, logId: own, records, skipped = [], provenFrom, writers } = Object(fields)
     const isValid =
       format === FORMAT &&
       own === logId &&

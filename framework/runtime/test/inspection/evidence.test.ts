@@ -28,9 +28,24 @@ describe("the evidence store", () => {
     store.add(bareCheckpointEvidenceOf(7, 1000))
     await store.flush()
     expect(readFileSync(join(dataDir, "g-0-r0.dissent-checkpoint-7")).toString("base64")).toBe(
-      "EAMLCGV2aWRlbmNlEAgLCGNvbW1hbmRzDwALBmRpZ2VzdAsACwRraW5kCwpjaGVja3BvaW50CwVub3Rlcw8ACwdzYW1wbGVzDwALA3NlcQQHCwZ0aW1lTXME6AcLBXZvdGVzEQALBmZvcm1hdAQBCwVsb2dJZAsDbG9n",
+      "EAQLCGNoZWNrc3VtC0AwYmZlYTA3MWZkMDY4YWI4MDRlZTQwYTE0YTZlMDI3ZTg5ZmVlNzQ1MGEwN2JiYTBkZWIyYjUxYWY2MGM2MTRhCwhldmlkZW5jZRAICwhjb21tYW5kcw8ACwZkaWdlc3QLAAsEa2luZAsKY2hlY2twb2ludAsFbm90ZXMPAAsHc2FtcGxlcw8ACwNzZXEEBwsGdGltZU1zBOgHCwV2b3RlcxEACwZmb3JtYXQEAQsFbG9nSWQLA2xvZw==",
     )
     expect(await open().all()).toEqual([bareCheckpointEvidenceOf(7, 1000)])
+  })
+
+  it("reads a record without a checksum, as 0.3.0 wrote it", async () => {
+    const bytes =
+      "EAMLCGV2aWRlbmNlEAgLCGNvbW1hbmRzDwALBmRpZ2VzdAsACwRraW5kCwpjaGVja3BvaW50CwVub3Rlcw8ACwdzYW1wbGVzDwALA3NlcQQHCwZ0aW1lTXME6AcLBXZvdGVzEQALBmZvcm1hdAQBCwVsb2dJZAsDbG9n"
+    writeFileSync(join(dataDir, "g-0-r0.dissent-checkpoint-7"), bytes, "base64")
+    expect(await open().all()).toEqual([bareCheckpointEvidenceOf(7, 1000)])
+  })
+
+  it("deletes a record with a flipped bit", async () => {
+    const [store, file] = [open(), join(dataDir, "g-0-r0.dissent-checkpoint-7")]
+    store.add(bareCheckpointEvidenceOf(7, 1000))
+    await store.flush()
+    writeFileSync(file, readFileSync(file, "latin1").replace("votes", "wotes"), "latin1")
+    expect([await open().all(), readdirSync(dataDir)]).toEqual([[], []])
   })
 
   it("thins out a burst, and keeps earlier incidents, the burst's start and its end", async () => {

@@ -112,6 +112,16 @@ describe("a checkpoint store", () => {
     again.close()
   })
 
+  it("prunes the rows of a checkpoint that was written twice", () => {
+    const store = new CheckpointStore(folder, place())
+    store.write(changes(1, { a: "one", gone: "soon" }))
+    store.write(changes(2, { gone: undefined }))
+    store.write(changes(2, {}))
+    store.write(changes(3, {}), 2)
+    expect(store.sizeBytes()).toBe(3)
+    store.close()
+  })
+
   it("retains the last checkpoint below the floor if none is at the floor", () => {
     const store = new CheckpointStore(folder, place())
     store.write(changes(5, { a: "five" }))
