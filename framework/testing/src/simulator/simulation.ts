@@ -29,6 +29,8 @@ import type { BrokenLogSnapshot, PhasedWorld } from "./world.ts"
 
 /** The share of the worlds in which all replicas write their checkpoints slowly, so that execution waits for them. */
 const SLOW_WRITERS_SHARE = 0.15
+/** One world in three also takes checkpoints by the size of its entries. */
+const CHECKPOINT_BYTES = [2000, EFFECTIVELY_UNLIMITED, EFFECTIVELY_UNLIMITED]
 
 /** Virtual time that callers get to complete their calls after the last fault. */
 const HEALING_MS = 60_000
@@ -210,11 +212,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
         }),
         ...(checkpointEveryBatches > 0 && {
           checkpointEveryBatches,
-          checkpointEveryBytes: new Random(`bytes ${seed}`).pick([
-            2000,
-            EFFECTIVELY_UNLIMITED,
-            EFFECTIVELY_UNLIMITED,
-          ]),
+          checkpointEveryBytes: new Random(`bytes ${seed}`).pick(CHECKPOINT_BYTES),
           ...(hasSlowWriters(scenario) && { unwrittenBytesMax: 1000 }),
           replayBytesMin: new Random(`shortcut ${seed}`).chance(0.4) ? 0 : undefined,
           checkpointRows: new Random(`rows ${seed}/${index}`).pick([1, 3, EFFECTIVELY_UNLIMITED]),
