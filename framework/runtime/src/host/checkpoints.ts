@@ -136,7 +136,7 @@ export class ReplicaCheckpoints {
         return onEvent({ event: "checkpoint-damaged", partition, error })
       }
       case "Repaired":
-        return
+        return onEvent({ event: "checkpoint-repaired", partition, file })
     }
   }
 

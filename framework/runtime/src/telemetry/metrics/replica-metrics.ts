@@ -259,6 +259,7 @@ export const INITIAL_HOST_EVENT_COUNTS: Readonly<
   trusted: 0,
   "put-aside": 0,
   "checkpoint-damaged": 0,
+  "checkpoint-repaired": 0,
   "checkpoint-failed": 0,
   overwritten: 0,
   "large-actor": 0,
