@@ -41,7 +41,7 @@ export class ActorPages implements TableBinding, PageWriter {
   bytes = 0
   isClosed = false
   discarded: DiscardedSubtrees | undefined
-  readonly #rows: PageRows
+  #rows: PageRows
   readonly #actor: { readonly type: string; readonly key: string }
   readonly #shared: WriteBudget | undefined
   #budget: WriteBudget | undefined
@@ -66,13 +66,17 @@ export class ActorPages implements TableBinding, PageWriter {
     this.#budget = this.#shared
   }
 
-  /** Stops the tables and iterators that user code has kept, because later calls change the pages under them. */
+  /**
+   * Stops the tables and iterators that user code has kept, because later calls change the pages under them. A cached
+   * actor still refers to this object, which therefore lets go of all that the batch has written.
+   */
   close(): void {
     this.isClosed = true
+    this.#rows = CLOSED_ROWS
+    this.discarded = this.#budget = undefined
   }
 
   read(tree: number, page: number): Buffer {
-    if (this.isClosed) throw new TypeError("a table can be used only during a call of its actor")
     return asBuffer(this.#rows.read(pageKeyOf(this.#actor, tree, page)))
   }
 
@@ -118,6 +122,12 @@ export class ActorPages implements TableBinding, PageWriter {
     return true
   }
 }
+
+function refuseClosed(): never {
+  throw new TypeError("a table can be used only during a call of its actor")
+}
+
+const CLOSED_ROWS: PageRows = { read: refuseClosed, write: refuseClosed }
 
 /** The writes to tables that count towards the limits of one call. */
 export class WriteBudget {
