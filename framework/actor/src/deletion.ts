@@ -1,4 +1,4 @@
-import { bucketOf, ByteReader, ByteWriter, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
+import { bucketOf, ByteReader, ByteWriter, PackedMap, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
 import { IdempotencyCache, type KeyRetention } from "./idempotency-cache.ts"
 
 /** Stands in for the row of a deleted actor in a list of changes. Test with {@link isDeletedRow}. */
@@ -61,7 +61,7 @@ export function contentsOfTombstone(row: Uint8Array): Uint8Array {
  * are kept as bytes outside the heap, by checkpoint bucket.
  */
 export class TombstoneIndex {
-  #buckets: Array<TombstoneBucket | undefined> = []
+  #buckets: Array<PackedMap | undefined> = []
   #size = 0
   /** No tombstone expires before this time. */
   #earliestMs = Number.POSITIVE_INFINITY
@@ -70,28 +70,30 @@ export class TombstoneIndex {
     return this.#size
   }
 
-  /** `bucket` is the id's bucket, if the caller knows it. */
-  has(id: string, bucket?: number): boolean {
-    return this.#size > 0 && this.#buckets[bucket ?? bucketOf(id)]?.has(id) === true
+  has(id: string): boolean {
+    return this.#size > 0 && this.#buckets[bucketOf(id)]?.get(id) !== undefined
   }
 
   *ids(): Generator<string> {
-    for (const bucket of this.#buckets) yield* bucket?.idsExpiredBy(Number.POSITIVE_INFINITY) ?? NONE
+    for (const bucket of this.#buckets) for (const [id] of bucket?.entries() ?? NONE) yield id
   }
 
   /** Records the new value of a row, whether or not it is a tombstone. */
   update(id: string, row: Uint8Array | undefined): void {
-    const isAdded = row !== undefined && isTombstone(row)
-    if (!isAdded && this.#size === 0) return
+    if (row === undefined || !isTombstone(row)) {
+      if (this.#size > 0) this.#delete(id)
+      return
+    }
+    const expiresMs = new ByteReader(row.subarray(TOMBSTONE_PREFIX.length)).varint()
+    if (this.#buckets.length === 0) this.#buckets = Array.from({ length: STATE_TREE_BUCKET_COUNT })
+    if ((this.#buckets[bucketOf(id)] ??= new PackedMap()).set(id, expiresMs)) this.#size++
+    this.#earliestMs = Math.min(this.#earliestMs, expiresMs)
+  }
+
+  #delete(id: string): void {
     const index = bucketOf(id)
     if (this.#buckets[index]?.delete(id) === true) this.#size--
-    if (isAdded) {
-      const expiresMs = new ByteReader(row.subarray(TOMBSTONE_PREFIX.length)).varint()
-      if (this.#buckets.length === 0) this.#buckets = Array.from({ length: STATE_TREE_BUCKET_COUNT })
-      ;(this.#buckets[index] ??= new TombstoneBucket()).add(id, expiresMs)
-      this.#earliestMs = Math.min(this.#earliestMs, expiresMs)
-      this.#size++
-    } else if (this.#buckets[index]?.isEmpty === true) this.#buckets[index] = undefined
+    if (this.#buckets[index]?.isEmpty === true) this.#buckets[index] = undefined
   }
 
   /**
@@ -104,82 +106,13 @@ export class TombstoneIndex {
     let earliestMs = Number.POSITIVE_INFINITY
     for (const bucket of this.#buckets) {
       if (bucket === undefined) continue
-      for (const id of bucket.idsExpiredBy(nowMs).toSorted()) if (ids.push(id) >= countMax) return ids
-      earliestMs = Math.min(earliestMs, bucket.earliestMs)
+      const expired = bucket.entries(nowMs).map(([id]) => id)
+      for (const id of expired.toSorted()) if (ids.push(id) >= countMax) return ids
+      earliestMs = Math.min(earliestMs, bucket.floor)
     }
     this.#earliestMs = earliestMs
     return ids
   }
 }
 
-/** A list of records, each with an id in UTF-8 between two marks, and a time. UTF-8 never contains a mark. */
-class TombstoneBucket {
-  /** No tombstone of this bucket expires before this time. */
-  earliestMs = Number.POSITIVE_INFINITY
-  #bytes: Buffer = Buffer.alloc(0)
-  #length = 0
-
-  get isEmpty(): boolean {
-    return this.#length === 0
-  }
-
-  has(id: string): boolean {
-    return this.#find(markedId(id)) >= 0
-  }
-
-  add(id: string, expiresMs: number): void {
-    const marked = markedId(id)
-    const length = this.#length + marked.length + TIME_BYTES
-    if (length > this.#bytes.length) this.#resize(length)
-    this.#bytes.set(marked, this.#length)
-    this.#length = this.#bytes.writeDoubleLE(expiresMs, length - TIME_BYTES)
-    this.earliestMs = Math.min(this.earliestMs, expiresMs)
-  }
-
-  delete(id: string): boolean {
-    const marked = markedId(id)
-    const [at, size] = [this.#find(marked), marked.length + TIME_BYTES]
-    if (at < 0) return false
-    this.#bytes.copyWithin(at, at + size, this.#length)
-    this.#length -= size
-    if (2 * this.#length < this.#bytes.length) this.#resize(this.#length)
-    return true
-  }
-
-  idsExpiredBy(nowMs: number): ReadonlyArray<string> {
-    if (nowMs < this.earliestMs) return NONE
-    const ids: Array<string> = []
-    this.earliestMs = Number.POSITIVE_INFINITY
-    for (let start = 0; start < this.#length;) {
-      const end = this.#bytes.indexOf(Mark.End, start)
-      const expiresMs = this.#bytes.readDoubleLE(end + 1)
-      if (expiresMs <= nowMs) ids.push(this.#bytes.toString("utf8", start + 1, end))
-      this.earliestMs = Math.min(this.earliestMs, expiresMs)
-      start = end + 1 + TIME_BYTES
-    }
-    return ids
-  }
-
-  /** A row's id is longer than a time, so no match can begin inside one. */
-  #find(marked: Buffer): number {
-    const at = this.#bytes.indexOf(marked)
-    return at + marked.length < this.#length ? at : -1
-  }
-
-  #resize(length: number): void {
-    const bytes = Buffer.alloc(Math.ceil(1.25 * length))
-    this.#bytes.copy(bytes, 0, 0, this.#length)
-    this.#bytes = bytes
-  }
-}
-
-const Mark = { Start: 0xfe, End: 0xff } as const
-const TIME_BYTES = 8
 const NONE: ReadonlyArray<never> = []
-
-function markedId(id: string): Buffer {
-  const bytes = Buffer.from(` ${id} `)
-  bytes[0] = Mark.Start
-  bytes[bytes.length - 1] = Mark.End
-  return bytes
-}

@@ -1,7 +1,6 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { LeaderlessPeerMessage } from "./message.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
-import { hashBucketOfActor } from "./placement-ring.ts"
 
 /** Pause between two background anti-entropy passes. */
 const PASS_INTERVAL_MS = 2000
@@ -105,9 +104,7 @@ export class AntiEntropy {
       pass.ranges = reply.ranges.filter((range) => this.#wants(range))
     } else if (reply._tag === "Listed") {
       pass.ranges?.splice(0, reply.ranges)
-      pass.ids = reply.actors.flatMap(([id, sum]) =>
-        store.tree.actors(hashBucketOfActor(id)).get(id) === sum ? [] : id,
-      )
+      pass.ids = reply.actors.flatMap(([id, sum]) => (store.tree.digestOf(id) === sum ? [] : id))
     } else {
       const changed = store.join(reply.rows)
       if (changed === undefined) return this.#end()

@@ -1,4 +1,4 @@
-import { digest } from "@lockstep/core"
+import { digest, PackedMap } from "@lockstep/core"
 import { hashBucketOfActor, BUCKETS_PER_RANGE } from "./placement-ring.ts"
 
 /**
@@ -12,12 +12,12 @@ const CHANGED_MAX = 4096
 /**
  * A Merkle tree that replicas compare during anti-entropy. Its three levels are hash ranges, buckets within a
  * range, and actors within a bucket. Unlike the `StateTree` used for checkpoints, this tree stores the actor
- * ids. Empty ranges and buckets are omitted.
+ * ids, outside the heap. Empty ranges and buckets are omitted.
  */
 export class DigestTree {
   readonly #ranges = new Map<number, number>()
   readonly #buckets = new Map<number, number>()
-  readonly #actors = new Map<number, Map<string, number>>()
+  readonly #actors = new Map<number, PackedMap>()
   /**
    * Changes that are not yet hashed. Hashing is deferred until the tree is read, which saves work for
    * frequently written actors.
@@ -34,7 +34,7 @@ export class DigestTree {
   }
 
   has(id: string): boolean {
-    return this.#changed.has(id) || this.#actors.get(hashBucketOfActor(id))?.has(id) === true
+    return this.#changed.has(id) || this.#actors.get(hashBucketOfActor(id))?.get(id) !== undefined
   }
 
   ranges(): ReadonlyMap<number, number> {
@@ -54,7 +54,12 @@ export class DigestTree {
 
   actors(bucket: number): ReadonlyMap<string, number> {
     this.#refresh()
-    return this.#actors.get(bucket) ?? new Map<string, number>()
+    return new Map(this.#actors.get(bucket)?.entries())
+  }
+
+  digestOf(id: string): number | undefined {
+    this.#refresh()
+    return this.#actors.get(hashBucketOfActor(id))?.get(id)
   }
 
   idsOf(range: number): ReadonlyArray<string> {
@@ -65,10 +70,11 @@ export class DigestTree {
     if (this.#changed.size === 0) return
     for (const [id, head] of this.#changed) {
       const bucket = hashBucketOfActor(id)
-      const actors = this.#actors.get(bucket) ?? new Map<string, number>()
-      const difference = (head === undefined ? 0 : digestOf(id, head)) - (actors.get(id) ?? 0)
-      this.#actors.set(bucket, actors)
-      add(actors, id, difference)
+      const actors = this.#actors.getOrInsertComputed(bucket, () => new PackedMap())
+      const now = head === undefined ? 0 : digestOf(id, head)
+      const difference = now - (actors.get(id) ?? 0)
+      if (head === undefined) actors.delete(id)
+      else actors.set(id, now)
       add(this.#buckets, bucket, difference)
       add(this.#ranges, Math.floor(bucket / BUCKETS_PER_RANGE), difference)
     }
