@@ -209,7 +209,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: REPLICA,
     find: "this.#persists.unwrittenBytes >= (this.#options.unwrittenBytesMax ?? Infinity)",
     replace: "false",
-    seed: 0,
+    seed: 16,
     seedsMax: 500,
   },
   {
@@ -219,7 +219,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "this.isWriterBehind || this.#history",
     replace: "this.#history",
     mode: "primary-backup",
-    seed: 0,
+    seed: 17,
     seedsMax: 1500,
   },
 ]

@@ -3,8 +3,11 @@ import type { CheckpointChanges, ReplicaOutput } from "@lockstep/replication"
 import type { Random } from "../scheduler/random.ts"
 import type { EventSchedule } from "../scheduler/schedule.ts"
 
-/** The mean time that a slow writer takes for a checkpoint. An ordinary disk takes about 3 ms. */
-const WRITE_MS_MEAN = 40
+/**
+ * The mean time that a slow writer takes for a checkpoint. An ordinary disk takes about 3 ms. A replica with a journal
+ * begins fewer checkpoints if they are slow, so it can bear a longer time.
+ */
+const WRITE_MS_MEAN = { withJournal: 200, without: 40 }
 
 interface QueuedWrite {
   readonly bytes: number
@@ -35,7 +38,8 @@ export class SlowWriter {
     const bytes = rows.values().reduce((sum, row) => sum + (row?.length ?? 0), 0)
     const [queued, { nowMs }] = [{ bytes, journalBytes: this.#journalBytes }, this.#schedule]
     this.#queue.add(queued)
-    this.#freeAtMs = Math.max(this.#freeAtMs, nowMs) + this.#random.exponential(WRITE_MS_MEAN)
+    const meanMs = WRITE_MS_MEAN[this.#journalBytes > 0 ? "withJournal" : "without"]
+    this.#freeAtMs = Math.max(this.#freeAtMs, nowMs) + this.#random.exponential(meanMs)
     this.#schedule.after(this.#freeAtMs - nowMs, "a slow writer goes on", () => {
       this.#queue.delete(queued)
       write()

@@ -213,7 +213,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
         ...(checkpointEveryBatches > 0 && {
           checkpointEveryBatches,
           checkpointEveryBytes: new Random(`bytes ${seed}`).pick(CHECKPOINT_BYTES),
-          ...(hasSlowWriters(scenario) && { unwrittenBytesMax: 1000 }),
+          ...(hasSlowWriters(scenario) && { unwrittenBytesMax: 400 }),
           replayBytesMin: new Random(`shortcut ${seed}`).chance(0.4) ? 0 : undefined,
           checkpointRows: new Random(`rows ${seed}/${index}`).pick([1, 3, EFFECTIVELY_UNLIMITED]),
         }),
