@@ -30,6 +30,7 @@ const OVERHEAD_BYTES = 512
 /** A repair is repeated after this time. It doubles, up to the maximum, while the answers of peers do not help. */
 const RETRY_MS = 500
 const RETRY_MS_MAX = 60_000
+const EMPTY_BUCKET = bucketDigest(new Map())
 const FIRST_ATTEMPT = { atMs: 0, delayMs: RETRY_MS, isAnswered: false }
 
 /** The checkpoints on a replica's disk. Each method throws Malformed if the store is too damaged for it. */
@@ -79,6 +80,8 @@ export class Scrubber {
   #passAtMs: number | undefined
   /** Set during a pass that recomputes the stored digests, because they contradict the header. */
   #isRedigesting = false
+  /** Read from the status before each use of the store, because a status for each bucket would cost more than its check. */
+  #storedShard: ReplicaStatus["storedShard"]
   #creditBytes = 0
   #nowMs = 0
   #retry = FIRST_ATTEMPT
@@ -178,6 +181,7 @@ export class Scrubber {
   #serveVerified(request: TransferRequest): ReadonlyArray<TransferReply> {
     const { seq } = request
     const newest = this.#store.newestSeq()
+    this.#storedShard = this.#options.status()?.storedShard
     let isBeyondRepair = false
     const mayServe = (index: number, rows: BucketRows): boolean => {
       if (this.#isIntact(seq, index, rows)) return true
@@ -215,7 +219,7 @@ export class Scrubber {
     this.#creditBytes -= rows
       .values()
       .reduce((sum, { length }) => sum + length + OVERHEAD_BYTES, OVERHEAD_BYTES)
-    const shard = this.#options.status()?.storedShard?.(seq, index)
+    const shard = this.#storedShard?.(seq, index)
     if (shard !== undefined) {
       const digest = this.#store.digest(seq, index)
       if (haveSameRows(rows, shard.rows) && digest === shard.digest) return
@@ -233,11 +237,12 @@ export class Scrubber {
 
   /** A shard has no digest of its own. The peer that fetches shards tries their combinations. */
   #isIntact(seq: number, index: number, rows: BucketRows): boolean {
-    return this.#storesShards || bucketDigest(rows) === this.#store.digest(seq, index)
+    if (this.#storesShards) return true
+    return (rows.size === 0 ? EMPTY_BUCKET : bucketDigest(rows)) === this.#store.digest(seq, index)
   }
 
   get #storesShards(): boolean {
-    return this.#options.status()?.storedShard !== undefined
+    return this.#storedShard !== undefined
   }
 
   #fitsHeader(seq: number): boolean {
@@ -298,6 +303,7 @@ export class Scrubber {
   #withNewest(work: (seq: number) => void): void {
     try {
       const seq = this.#ruin === undefined ? this.#store.newestSeq() : undefined
+      this.#storedShard = this.#options.status()?.storedShard
       if (seq !== undefined) work(seq)
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause

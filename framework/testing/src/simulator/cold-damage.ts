@@ -4,7 +4,7 @@ import type { SimulatedReplica } from "../cluster/replica.ts"
 import type { World } from "./world.ts"
 
 /** In a world with cold damage, the scrubbers pause this long before each pass. */
-export const SCRUB_REST_MS = 1000
+export const SCRUB_REST_MS = 2000
 const WITHDRAWAL_MS = 500
 
 /** Damages stored rows under running replicas, on one disk at a time. */
