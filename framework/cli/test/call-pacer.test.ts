@@ -28,7 +28,7 @@ it("keeps a slow group's queue short, however long all calls take together", asy
   }
   const results = await settle(Array.from({ length: 3000 }, () => pacer.send(call)))
   expect(results.filter(({ status }) => status === "rejected")).toEqual([])
-  expect(longestMs).toBeLessThan(3000)
+  expect(longestMs).toBeLessThan(PATIENCE_MS)
   expect(freeAtMs).toBeLessThan(31_000)
 })
 

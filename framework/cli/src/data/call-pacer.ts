@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { NoQuorum, NotEnoughReplicas, OutcomeUnknown, Overloaded } from "@lockstep/core"
 
-/** The number of unanswered calls at the start, and under the heaviest load. */
-const WINDOW_MIN = 32
+/** The number of unanswered calls at the start, and under the heaviest load. Fewer would waste round trips. */
+const WINDOW_MIN = 128
 /** A call that takes longer shows a queue in the group. Further calls would only delay other callers. */
-const SLOW_CALL_MS = 1000
+const SLOW_CALL_MS = 3000
 const RETRY_MS = 500
 
 interface PacerOptions {
