@@ -434,7 +434,8 @@ export class ReplicaStore {
       this.#join(join)
       return this.recent.startAfter(this.applied) // peers may be missing the merged state too
     }
-    const written = { record: decodeRecord(bytes), bytes: Buffer.from(bytes) }
+    const copy = Buffer.from(bytes) // the record would retain the journal's whole segment
+    const written = { record: decodeRecord(copy), bytes: copy }
     if (!this.applied.has(written.record.dot)) {
       if (!isCausallyReady(written, this.applied)) return void this.unappliedRecords.push(written)
       this.#apply(written)

@@ -113,6 +113,17 @@ describe("truncated records that are still in the journal", () => {
   })
 })
 
+describe("a restored record", () => {
+  it("keeps no part of the journal's buffer, which holds a whole segment", () => {
+    const segment = encodeRecord(recordOf(1, 1, 1, Buffer.alloc(100, 7)))
+    const { store } = opened({ journal: [segment] })
+    store.restore(undefined, terms)
+    segment.fill(0)
+    for (const _ of store.commit(1)) void _
+    expect(store.row(a, "committed")?.at(-1)).toBe(7)
+  })
+})
+
 describe("a store checkpoint", () => {
   it("is taken incrementally, and ignores records committed after it started", () => {
     const [atOnce, inParts] = [opened(), opened({ checkpointRows: 1 })]
