@@ -1,4 +1,13 @@
-import { bucketDigest, bucketOf, type Digest, initialRoster, Malformed, ReplicaId, rootDigestOf, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
+import {
+  bucketDigest,
+  bucketOf,
+  type Digest,
+  initialRoster,
+  Malformed,
+  ReplicaId,
+  rootDigestOf,
+  STATE_TREE_BUCKET_COUNT,
+} from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import type { TransferRequest } from "../../src/protocol/checkpoint.ts"
 import { mendBucket } from "../../src/storage/bucket-repair.ts"
@@ -54,7 +63,11 @@ class Store implements RepairableCheckpoints {
     return index === INDEX ? this.rows : new Map()
   }
 
-  repair(_: number, index: number, { digest, rows }: Parameters<RepairableCheckpoints["repair"]>[2]): boolean {
+  repair(
+    _: number,
+    index: number,
+    { digest, rows }: Parameters<RepairableCheckpoints["repair"]>[2],
+  ): boolean {
     this.digests[index] = digest
     if (index === INDEX) this.rows = rows
     return true
@@ -63,7 +76,11 @@ class Store implements RepairableCheckpoints {
 
 /** Only r0 ticks. The replicas in `down` answer nothing. */
 function groupOf(states: ReadonlyArray<Readonly<Record<string, string>>>, bytesPerSecond = 2 ** 30) {
-  const [stores, down, seen] = [states.map((texts) => new Store(rowsOf(texts))), new Set<ReplicaId>(), new Array<string>()]
+  const [stores, down, seen] = [
+    states.map((texts) => new Store(rowsOf(texts))),
+    new Set<ReplicaId>(),
+    new Array<string>(),
+  ]
   const scrubbers = stores.map(
     (store, i) =>
       new Scrubber({
@@ -85,7 +102,7 @@ function groupOf(states: ReadonlyArray<Readonly<Record<string, string>>>, bytesP
   }
   let nowMs = 0
   const run = (ms: number): void => {
-    for (const untilMs = nowMs + ms; nowMs < untilMs; ) carryOut(scrubber.tick((nowMs += 100)))
+    for (const untilMs = nowMs + ms; nowMs < untilMs;) carryOut(scrubber.tick((nowMs += 100)))
   }
   return { store, stores, scrubber, down, seen, run }
 }
@@ -108,10 +125,17 @@ describe("a scrubber", () => {
     store.rows = rowsOf({ ...RIGHT, [A]: "A" })
     down.add(ReplicaId("r2"))
     run(2000)
-    expect([seen[0], seen.includes("Repaired"), store.rows.get(A)]).toEqual(["Damaged", false, Buffer.from("A")])
+    expect([seen[0], seen.includes("Repaired"), store.rows.get(A)]).toEqual([
+      "Damaged",
+      false,
+      Buffer.from("A"),
+    ])
     down.clear()
     run(2000)
-    expect([seen.filter((tag) => tag !== "Checkpoint"), store.rows]).toEqual([["Damaged", "Repaired"], rowsOf(RIGHT)])
+    expect([seen.filter((tag) => tag !== "Checkpoint"), store.rows]).toEqual([
+      ["Damaged", "Repaired"],
+      rowsOf(RIGHT),
+    ])
   })
 
   it("serves no damaged bucket, and repairs it without waiting for a pass", () => {

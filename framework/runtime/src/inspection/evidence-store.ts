@@ -83,9 +83,9 @@ export class EvidenceStore {
     if (dataDir === undefined) return
     for (const name of await this.#namesIn(dataDir)) {
       const { format, logId, evidence, checksum } = decodeObject(await readFile(join(dataDir, name)))
-      const isDamaged = format === undefined || (checksum !== undefined && checksum !== digest(encode(evidence)))
-      if (isDamaged || logId !== this.#logId || name.endsWith(".new"))
-        await rm(join(dataDir, name))
+      const isDamaged =
+        format === undefined || (checksum !== undefined && checksum !== digest(encode(evidence)))
+      if (isDamaged || logId !== this.#logId || name.endsWith(".new")) await rm(join(dataDir, name))
       else if (format === FORMAT) this.#records.set(name, evidence as Evidence) // written by `add`
     }
   }

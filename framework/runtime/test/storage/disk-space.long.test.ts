@@ -7,7 +7,15 @@ import { CheckpointPersister } from "../../src/storage/checkpoint-persister.ts"
 import { Installation } from "../../src/storage/installation.ts"
 import { CheckpointStore } from "../../src/storage/store.ts"
 import { roomFor } from "../../src/storage/volume.ts"
-import { checkpointOf, downloadOf, PLACE, rootOf, type Rows, rowsOf, temporaryFolder } from "./filled-store.ts"
+import {
+  checkpointOf,
+  downloadOf,
+  PLACE,
+  rootOf,
+  type Rows,
+  rowsOf,
+  temporaryFolder,
+} from "./filled-store.ts"
 
 vi.mock(import("../../src/storage/volume.ts"), { spy: true })
 
@@ -27,7 +35,12 @@ function open(own?: Rows, folder = temporaryFolder()) {
   store.close()
   vi.mocked(roomFor).mockImplementation(() => (7 / 8) * 2 * STATE_BYTES - bytesIn(folder))
   const events: Array<HostEvent> = []
-  const persister = new CheckpointPersister(folder, PLACE, (event) => events.push(event), () => undefined)
+  const persister = new CheckpointPersister(
+    folder,
+    PLACE,
+    (event) => events.push(event),
+    () => undefined,
+  )
   onTestFinished(() => persister.close())
   const root = (): string | undefined => persister.restore(({ rows }) => rootOf(rows))
   root()
@@ -94,7 +107,9 @@ describe("a replica that fetches a checkpoint", { timeout: 120_000 }, () => {
     for (const bucket of staged) if (!held.has(bucket.digest)) store.stage(bucket)
     const realStep = Reflect.get(Installation.prototype, "step")
     let steps = 0
-    const crashing = vi.spyOn(Installation.prototype, "step").mockImplementation(function (this: Installation) {
+    const crashing = vi.spyOn(Installation.prototype, "step").mockImplementation(function (
+      this: Installation,
+    ) {
       realStep.call(this)
       if (++steps === 5) throw new Error("the process ends")
     })
@@ -105,23 +120,27 @@ describe("a replica that fetches a checkpoint", { timeout: 120_000 }, () => {
   })
 })
 
-it.each(["this version", "an earlier version"])("a store of %s shrinks once its rows are deleted", { timeout: 120_000 }, async (version) => {
-  const folder = temporaryFolder()
-  const store = new CheckpointStore(folder, PLACE)
-  store.write(checkpointOf(1, OLD))
-  store.close()
-  if (version === "an earlier version") {
-    using database = new DatabaseSync(store.file)
-    database.exec("ALTER TABLE checkpoint DROP COLUMN checksum; PRAGMA auto_vacuum = NONE; VACUUM")
-  }
-  const { persister, events, root } = open(undefined, folder)
-  expect(root()).toBe(rootOf(OLD))
-  const left = new Map(OLD.entries().take(10))
-  persister.persist(checkpointOf(2, left, OLD))
-  await expect.poll(() => persister.headers.length, soon).toBe(2)
-  persister.release(2)
-  await expect.poll(() => bytesIn(folder), soon).toBeLessThan(2 * MIB)
-  expect([root(), events]).toEqual([rootOf(left), []])
-  using database = new DatabaseSync(store.file, { readOnly: true })
-  expect(database.prepare("PRAGMA auto_vacuum").get()).toEqual({ auto_vacuum: 2 })
-})
+it.each(["this version", "an earlier version"])(
+  "a store of %s shrinks once its rows are deleted",
+  { timeout: 120_000 },
+  async (version) => {
+    const folder = temporaryFolder()
+    const store = new CheckpointStore(folder, PLACE)
+    store.write(checkpointOf(1, OLD))
+    store.close()
+    if (version === "an earlier version") {
+      using database = new DatabaseSync(store.file)
+      database.exec("ALTER TABLE checkpoint DROP COLUMN checksum; PRAGMA auto_vacuum = NONE; VACUUM")
+    }
+    const { persister, events, root } = open(undefined, folder)
+    expect(root()).toBe(rootOf(OLD))
+    const left = new Map(OLD.entries().take(10))
+    persister.persist(checkpointOf(2, left, OLD))
+    await expect.poll(() => persister.headers.length, soon).toBe(2)
+    persister.release(2)
+    await expect.poll(() => bytesIn(folder), soon).toBeLessThan(2 * MIB)
+    expect([root(), events]).toEqual([rootOf(left), []])
+    using database = new DatabaseSync(store.file, { readOnly: true })
+    expect(database.prepare("PRAGMA auto_vacuum").get()).toEqual({ auto_vacuum: 2 })
+  },
+)

@@ -43,7 +43,10 @@ export function downloadOf(
   rows: Rows,
 ): { readonly staged: ReadonlyArray<StagedBucket>; readonly checkpoint: StagedCheckpoint } {
   const staged = Array.from(Map.groupBy(rows, ([id]) => bucketOf(id)).values(), (some) => new Map(some))
-  return { staged: staged.map((some) => ({ digest: bucketDigest(some), rows: some })), checkpoint: checkpointOf(seq, rows) }
+  return {
+    staged: staged.map((some) => ({ digest: bucketDigest(some), rows: some })),
+    checkpoint: checkpointOf(seq, rows),
+  }
 }
 
 /** Returns the root digest of these rows, as the header of `checkpointOf` has it. */

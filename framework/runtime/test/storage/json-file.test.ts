@@ -9,7 +9,10 @@ const FIELDS = { log: { seq: 17, chain: "9f2c" } }
 it("a JSON file with a flipped bit never yields another value for a field", () => {
   const [file, bytes] = [join(temporaryFolder(), "file"), Buffer.from(encodeJsonFile(FIELDS))]
   for (let bit = 0; bit < 8 * bytes.length; bit++) {
-    writeFileSync(file, bytes.map((byte, at) => (at === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte)))
+    writeFileSync(
+      file,
+      bytes.map((byte, at) => (at === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte)),
+    )
     expect(readJsonFile(file) ?? FIELDS).toMatchObject(FIELDS)
   }
 })

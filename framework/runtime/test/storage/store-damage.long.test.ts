@@ -13,7 +13,12 @@ const CHECKPOINT = checkpointOf(7, ROWS)
 const FLIPS = 120
 
 function open(folder: string, replica: string) {
-  const persister = new CheckpointPersister(folder, PLACE, () => undefined, () => undefined)
+  const persister = new CheckpointPersister(
+    folder,
+    PLACE,
+    () => undefined,
+    () => undefined,
+  )
   const scrubber = new Scrubber({
     replica: ReplicaId(replica),
     store: persister.repairable,

@@ -33,11 +33,21 @@ export class PersistQueue {
   }
 
   add(persist: Persist, outputs: Array<ReplicaOutput>): void {
-    const bytes = sizeOf(persist.changes)
-    this.#unwritten = [...this.#unwritten, { seq: persist.changes.seq, bytes }]
-    this.#unwrittenBytes += bytes
+    this.#count(persist.changes)
     this.#held.push(persist)
     this.flush(outputs)
+  }
+
+  /** Writes the checkpoint that the replica starts from, even while the queue is paused. */
+  addFirst(changes: CheckpointChanges, outputs: Array<ReplicaOutput>): void {
+    this.#count(changes)
+    outputs.push({ _tag: "Persist", changes })
+  }
+
+  #count(changes: CheckpointChanges): void {
+    const bytes = sizeOf(changes)
+    this.#unwritten = [...this.#unwritten, { seq: changes.seq, bytes }]
+    this.#unwrittenBytes += bytes
   }
 
   /** Stops counting the checkpoints up to `seq`, which the disk has written. */

@@ -544,7 +544,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     const phase = this.#phase
     if (log.firstSeq > Math.max(1, this.#cursor.seq) || "from" in phase)
       return this.#catchUpFromPeers(log, outputs)
-    if (this.#toPersist !== undefined) outputs.push({ _tag: "Persist", changes: this.#toPersist })
+    if (this.#toPersist !== undefined) this.#persists.addFirst(this.#toPersist, outputs)
     this.#toPersist = undefined
     const replays = this.#replayUntil === undefined && log.lastSeq > this.#cursor.seq && this.#state.executes
     if (phase._tag === "ReadingAhead" || (replays && this.#options.watchdog !== undefined)) {
