@@ -7,7 +7,7 @@ import { type ActorClass, connect } from "lockstep"
 import { callAll } from "./callers.ts"
 import { type DeployedGroup, startDeployedGroup } from "./deployed-group.ts"
 import type { Scale } from "./scale.ts"
-import { bytes, count, ratio, type Row, type Table } from "./table.ts"
+import { bytes, count, microseconds, ratio, type Row, type Table } from "./table.ts"
 
 const OPEN = 4096
 /** With no limit, V8 lets the heap of a longer run grow, whatever the program holds. */
@@ -42,7 +42,7 @@ export async function measureData(scale: Scale): Promise<Table> {
     add("batched calls", { seconds: callsS })
     await using group = await startDeployedGroup(SOURCE)
     await writeFile(join(folderOf(group), "in.jsonl"), linesOf(actors))
-    for (const [name, args] of Object.entries(COMMANDS)) add(name, await run(group, args))
+    for (const [name, args] of Object.entries(COMMANDS)) add(name, await run(group, args, actors))
   }
   return {
     title: "Import and export",
@@ -56,6 +56,7 @@ export async function measureData(scale: Scale): Promise<Table> {
       { title: "seconds", figure: "seconds", format: ratio },
       { title: "actors/s", figure: "perSecond", format: count },
       { title: "× calls", figure: "ratio", format: ratio },
+      { title: "own CPU per actor", figure: "cpuUs", format: microseconds },
       { title: "peak RSS", figure: "peakRssBytes", format: bytes },
     ],
     rows,
@@ -91,10 +92,10 @@ function* linesOf(actors: number): Generator<string> {
     yield Array.from({ length: 1000 }, (_, i) => lineOf(first + i)).join("")
 }
 
-/** Prints the process's memory figures at its exit. `maxRSS` would include the parent's memory at the fork. */
-const PROBE = `data:text/javascript,import fs from "node:fs";process.on("exit",()=>fs.writeSync(2,fs.readFileSync("/proc/self/status")))`
+/** Prints the process's memory figures and CPU time at its exit. `maxRSS` would include the parent's memory at the fork. */
+const PROBE = `data:text/javascript,import fs from "node:fs";process.on("exit",()=>fs.writeSync(2,fs.readFileSync("/proc/self/status")+JSON.stringify(process.cpuUsage())))`
 
-async function run(group: DeployedGroup, args: ReadonlyArray<string>) {
+async function run(group: DeployedGroup, args: ReadonlyArray<string>, actors: number) {
   const startMs = performance.now()
   const program = [
     `--max-old-space-size=${HEAP_MB}`,
@@ -105,7 +106,9 @@ async function run(group: DeployedGroup, args: ReadonlyArray<string>) {
     ...args,
   ]
   const { stderr } = await promisify(execFile)(process.execPath, program, { cwd: folderOf(group) })
+  const [, user, system] = /"user":(\d+),"system":(\d+)/.exec(stderr) ?? []
   return {
+    cpuUs: (Number(user) + Number(system)) / actors,
     seconds: (performance.now() - startMs) / 1000,
     peakRssBytes: 1024 * Number(/VmHWM:\s*(\d+)/.exec(stderr)?.[1]),
   }
