@@ -474,7 +474,8 @@ export class CheckpointPersister {
       this.#lastWriteBytes = 0
       this.#reclaiming ??= this.#reclaimingSteps(lastWriteBytes)
       this.#scheduleWrite()
-      if (lastWriteBytes > 0) this.#reclaimSoon() // the store may be idle by then
+      // By then the store may be idle, or a peer may have stopped reading an old checkpoint.
+      if (lastWriteBytes > 0 || this.#oldestNeededSeq() < this.#floor) this.#reclaimSoon()
     }, RECLAIM_AFTER_MS).unref()
   }
 

@@ -1,6 +1,7 @@
 import { readdirSync, statSync } from "node:fs"
 import { join } from "node:path"
 import { DatabaseSync } from "node:sqlite"
+import { setTimeout as sleep } from "node:timers/promises"
 import { describe, expect, it, onTestFinished, vi } from "vitest"
 import type { HostEvent } from "../../src/reports/host-event.ts"
 import { CheckpointPersister } from "../../src/storage/checkpoint-persister.ts"
@@ -118,6 +119,20 @@ describe("a replica that fetches a checkpoint", { timeout: 120_000 }, () => {
     store.close()
     expect(open(undefined, folder).root()).toBe(rootOf(mixed))
   })
+})
+
+it("a store shrinks after a peer has stopped reading its old checkpoint", { timeout: 120_000 }, async () => {
+  const { folder, persister } = open(OLD)
+  expect([...persister.read("r1", { _tag: "Manifest", seq: 1 })]).toMatchObject([{ _tag: "Manifest" }])
+  persister.persist(checkpointOf(2, new Map(), OLD))
+  await expect.poll(() => persister.headers.length, soon).toBe(2)
+  persister.release(2)
+  await sleep(4000)
+  expect(bytesIn(folder)).toBeGreaterThan(STATE_BYTES)
+  const now = performance.now.bind(performance)
+  const later = vi.spyOn(performance, "now").mockImplementation(() => now() + 30_000)
+  onTestFinished(() => later.mockRestore())
+  await expect.poll(() => bytesIn(folder), { timeout: 15_000 }).toBeLessThan(2 * MIB)
 })
 
 it.each(["this version", "an earlier version"])(
