@@ -23,7 +23,7 @@ export const TABLE_MUTANTS: ReadonlyArray<Mutant> = [
     ...WITHOUT_SCRUB,
     ...IN_WORLDS,
     mode: "primary-backup",
-    seed: 14,
+    seed: 5,
   },
   {
     name: "replay-crosses-flush",
