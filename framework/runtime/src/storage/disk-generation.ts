@@ -1,5 +1,6 @@
 import { existsSync, readFileSync } from "node:fs"
 import { dirname, join } from "node:path"
+import zlib from "node:zlib"
 import { type Connection, type LogRef, LogUnavailable, recordReplicaStart } from "@lockstep/nats"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
@@ -31,7 +32,9 @@ export class DiskGeneration {
     this.#file = fileOf(of)
     if (this.#file === undefined || !existsSync(this.#file)) return
     const text = readFileSync(this.#file, "utf8")
-    this.#number = Number.parseInt(text) || 1
+    const [line = "", checksum = ""] = text.split("\n")
+    // A damaged number counts as the first generation, so it cannot hide a later directory.
+    if (checksum === "" || checksum === String(zlib.crc32(line))) this.#number = Number.parseInt(line) || 1
     this.#isPending = text.includes(PENDING)
   }
 
@@ -72,7 +75,8 @@ export class DiskGeneration {
     this.#isCompared = true
     if (this.#file === undefined || (number === this.#number && isPending === this.#isPending)) return
     createPrivateFolder(dirname(this.#file))
-    replaceFileAtomically(this.#file, `${number}${isPending ? PENDING : ""}\n`)
+    const line = `${number}${isPending ? PENDING : ""}`
+    replaceFileAtomically(this.#file, `${line}\n${zlib.crc32(line)}\n`)
     this.#number = number
     this.#isPending = isPending
   }

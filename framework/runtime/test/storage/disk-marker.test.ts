@@ -103,6 +103,20 @@ it("finds a disk outdated only once another folder has claimed the replica", asy
   expect([(await start()).disk, (await start({ dataDir: temporary })).disk]).toEqual(["intact", "lost"])
 })
 
+it("trusts a generation without a checksum, but none whose checksum is wrong", async () => {
+  const { start, temporary } = await replica()
+  await start()
+  const { marker } = await start({ dataDir: temporary })
+  marker.markRecovered()
+  await marker.claim()
+  const file = join(temporary, String(readdirSync(temporary).find((name) => name.includes(".generation."))))
+  const [number, checksum] = readFileSync(file, "utf8").split("\n")
+  writeFileSync(file, `${number}\n`)
+  expect((await start({ dataDir: temporary })).disk).toBe("intact")
+  writeFileSync(file, `${Number(number) + 1}\n${checksum}\n`)
+  expect(await start({ dataDir: temporary })).toMatchObject({ disk: "lost", diskLoss: "outdated" })
+})
+
 it("starts on an outdated disk while the log is silent, and marks the disk once it answers", async () => {
   const { start, temporary } = await replica()
   await start()
