@@ -167,7 +167,7 @@ const voter: Replica = (actorClass, { args, row, semantics = SEMANTICS_VERSION }
     outbox,
     split: { ownership: ownershipOf(change) },
   }
-  const executor = new BatchExecutor({ ...parts, secret: {} } as never) // the stubs have the members that a batch uses
+  const executor = new BatchExecutor({ ...parts, secret: {}, budget: { allows: () => true } } as never) // the stubs have the members that a batch uses
   if (change.limit === "rate") {
     executor.limiter.set({ partitions: 1, limits: [{ caller: "shop", ...RATE }] }, NOW_MS)
     executor.limiter.budgetOfClient(CLIENT)?.bucket.take(NOW_MS)

@@ -55,7 +55,7 @@ class Store implements RepairableCheckpoints {
   }
 
   digest(_: number, index: number): Digest {
-    return this.digests[index] as Digest
+    return this.digests[index]
   }
 
   bucket(_: number, index: number): ReadonlyMap<string, Uint8Array> {
@@ -84,7 +84,7 @@ function groupOf(states: ReadonlyArray<Readonly<Record<string, string>>>, bytesP
   const scrubbers = stores.map(
     (store, i) =>
       new Scrubber({
-        replica: NAMES[i] as ReplicaId,
+        replica: NAMES[i],
         store,
         status: () => ({ caughtUp: true, roster: initialRoster(NAMES) }),
         rootOf: (header) => Buffer.from(header).toString() as Digest,
@@ -92,7 +92,7 @@ function groupOf(states: ReadonlyArray<Readonly<Record<string, string>>>, bytesP
         restMs: REST_MS,
       }),
   )
-  const [store, scrubber] = [stores[0] as Store, scrubbers[0] as Scrubber]
+  const [store, scrubber] = [stores[0], scrubbers[0]]
   const carryOut = (outputs: ReadonlyArray<ScrubberOutput>): void => {
     for (const output of outputs)
       if (output._tag !== "Request") seen.push(output._tag)
