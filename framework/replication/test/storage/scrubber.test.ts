@@ -55,7 +55,7 @@ class Store implements RepairableCheckpoints {
   }
 
   digest(_: number, index: number): Digest {
-    return this.digests[index]
+    return this.digests[index] ?? expect.unreachable()
   }
 
   bucket(_: number, index: number): ReadonlyMap<string, Uint8Array> {
@@ -84,7 +84,7 @@ function groupOf(states: ReadonlyArray<Readonly<Record<string, string>>>, bytesP
   const scrubbers = stores.map(
     (store, i) =>
       new Scrubber({
-        replica: NAMES[i],
+        replica: NAMES[i] ?? expect.unreachable(),
         store,
         status: () => ({ caughtUp: true, roster: initialRoster(NAMES) }),
         rootOf: (header) => Buffer.from(header).toString() as Digest,
@@ -92,7 +92,7 @@ function groupOf(states: ReadonlyArray<Readonly<Record<string, string>>>, bytesP
         restMs: REST_MS,
       }),
   )
-  const [store, scrubber] = [stores[0], scrubbers[0]]
+  const [store, scrubber] = [stores[0] ?? expect.unreachable(), scrubbers[0] ?? expect.unreachable()]
   const carryOut = (outputs: ReadonlyArray<ScrubberOutput>): void => {
     for (const output of outputs)
       if (output._tag !== "Request") seen.push(output._tag)
