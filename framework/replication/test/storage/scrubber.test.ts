@@ -55,7 +55,7 @@ class Store implements RepairableCheckpoints {
   }
 
   digest(_: number, index: number): Digest {
-    return this.digests[index] ?? expect.unreachable()
+    return itemOf(this.digests, index)
   }
 
   bucket(_: number, index: number): ReadonlyMap<string, Uint8Array> {
@@ -84,7 +84,7 @@ function groupOf(states: ReadonlyArray<Readonly<Record<string, string>>>, bytesP
   const scrubbers = stores.map(
     (store, i) =>
       new Scrubber({
-        replica: NAMES[i] ?? expect.unreachable(),
+        replica: itemOf(NAMES, i),
         store,
         status: () => ({ caughtUp: true, roster: initialRoster(NAMES) }),
         rootOf: (header) => Buffer.from(header).toString() as Digest,
@@ -92,7 +92,7 @@ function groupOf(states: ReadonlyArray<Readonly<Record<string, string>>>, bytesP
         restMs: REST_MS,
       }),
   )
-  const [store, scrubber] = [stores[0] ?? expect.unreachable(), scrubbers[0] ?? expect.unreachable()]
+  const [store, scrubber] = [itemOf(stores, 0), itemOf(scrubbers, 0)]
   const carryOut = (outputs: ReadonlyArray<ScrubberOutput>): void => {
     for (const output of outputs)
       if (output._tag !== "Request") seen.push(output._tag)
@@ -177,3 +177,9 @@ describe("a bucket is mended", () => {
     expect(mendBucket(bucket, { own: rowsOf(own), theirs: rowsOf(theirs) })).toEqual(rowsOf(RIGHT))
   })
 })
+
+function itemOf<Item>(items: ReadonlyArray<Item>, index: number): Item {
+  const item = items[index]
+  if (item === undefined) throw new Error(`there is no item ${index}`)
+  return item
+}
