@@ -17,10 +17,13 @@ export class Installation {
     "DELETE FROM staged WHERE digest NOT IN (SELECT digest FROM bucket); PRAGMA user_version = 1"
   readonly #database: DatabaseSync
   readonly #seq: number
-  readonly #buckets: ReadonlyArray<Digest>
+  readonly #buckets: ReadonlyArray<Digest | undefined>
   #next = 0
 
-  constructor(database: DatabaseSync, to: { readonly seq: number; readonly buckets: ReadonlyArray<Digest> }) {
+  constructor(
+    database: DatabaseSync,
+    to: { readonly seq: number; readonly buckets: ReadonlyArray<Digest | undefined> },
+  ) {
     this.#database = database
     this.#seq = to.seq
     this.#buckets = to.buckets
@@ -48,9 +51,13 @@ export class Installation {
       SELECT 1 FROM row AS newer WHERE newer.bucket = row.bucket AND newer.id = row.id AND newer.seq > row.seq)`)
     const dropDeleted = prepare("DELETE FROM row WHERE bucket = ? AND bytes IS NULL")
     const moveBack = prepare("UPDATE row SET seq = ?2 WHERE bucket = ?1 AND seq > ?2")
+    const nextOwn = prepare("SELECT min(bucket) AS bucket FROM row WHERE bucket >= ?")
+    let ownIndex = -1
     for (let bytes = 0; bytes < STEP_BYTES && !this.isDone; this.#next++) {
       const [index, digest = EMPTY_BUCKET] = [this.#next, this.#buckets[this.#next]]
-      const own = Number(ownSize.get(index)?.["size"])
+      // Most buckets of a small state are empty, and a replica must install it before its peers truncate the log again.
+      if (ownIndex < index) ownIndex = Number(nextOwn.get(index)?.["bucket"] ?? Infinity)
+      const own = ownIndex === index ? Number(ownSize.get(index)?.["size"]) : 0
       const staged = digest === EMPTY_BUCKET ? 0 : Number(stagedSize.get(digest)?.["size"])
       bytes += own + staged
       if (own > 0 && (staged > 0 || digest === EMPTY_BUCKET)) clear.run(index)

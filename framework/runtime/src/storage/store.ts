@@ -1,7 +1,7 @@
 import { existsSync, renameSync, rmSync, statSync } from "node:fs"
 import { dirname, join } from "node:path"
 import type { DatabaseSync } from "node:sqlite"
-import { type Digest, Malformed, unlessMalformed } from "@lockstep/core"
+import { type Digest, Malformed, STATE_TREE_BUCKET_COUNT, unlessMalformed } from "@lockstep/core"
 import {
   type Checkpoint,
   type CheckpointChanges,
@@ -415,6 +415,9 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
       for (const [index, digest] of buckets) this.#statements.setBucket.run(index, seq, digest)
       this.#setCheckpoint(seq, header)
       this.#database.exec(Installation.BEGIN_SQL)
+      // A small state needs no further transaction.
+      const digests = Array.from({ length: STATE_TREE_BUCKET_COUNT }, (_, index) => buckets.get(index))
+      new Installation(this.#database, { seq, buckets: digests }).step()
     })
     this.#changed.clear()
     this.#staged = undefined
