@@ -22,6 +22,7 @@ import { SimulatedReplica } from "../cluster/replica.ts"
 import type { SimulatedReplicaHooks } from "../cluster/replica-environment.ts"
 import type { Fault } from "../scenario/faults.ts"
 import type { PartitionPlace, Scenario } from "../scenario/scenario.ts"
+import { loneFaultOf } from "../scenario/sick-machines.ts"
 import { EventSchedule } from "../scheduler/schedule.ts"
 import { CALLS_AFTER_HEALING } from "../checkers/tail.ts"
 import { definitionsOf, type Workload } from "../workloads/workload.ts"
@@ -323,5 +324,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
 }
 
 function hasSlowWriters(scenario: Scenario): boolean {
+  // Slow writers affect every machine, so they do not belong in a world whose only fault is one machine.
+  if (loneFaultOf(scenario) !== undefined) return false
   return scenario.hasSlowWriters ?? new Random(`writers ${scenario.seed}`).chance(SLOW_WRITERS_SHARE)
 }
