@@ -31,7 +31,7 @@ interface Growth {
 
 /**
  * Decides whether the outbox has room for a command's actions. The mode asks after the method has run, and undoes a
- * refused command. A command that only replaces or cancels timers is thus never refused.
+ * refused command. A command can thus cancel timers at the limit, or replace them with ones of about the same size.
  */
 export class OutboxRoom {
   readonly #state: OutboxState
