@@ -422,7 +422,8 @@ function dataOf(
   pages: ActorPages | undefined,
 ): object | Unsupported {
   const { actorClass, values } = definition
-  const problem = checkKeptState(definition, actor, actorClass.prototype, { largeFields: "all" }, pages)
+  const marks = { largeFields: "all" as const, stateBytes: 0 }
+  const problem = checkKeptState(definition, actor, actorClass.prototype, marks, pages)
   const copy = problem instanceof Unsupported ? problem : copyState(actor, values.wire)
   return copy instanceof Unsupported ? copy : actorFromFields(definition, copy.fields)
 }

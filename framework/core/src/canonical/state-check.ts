@@ -2,21 +2,24 @@ import { asOwnWork } from "../own-work.ts"
 import { lookUpGetter } from "./dense-array.ts"
 import { Attribute, attributesOf, RESERVED_FIELD, ValueTag } from "./format.ts"
 import { DATE_PROTOTYPE } from "./prototypes.ts"
-import { isScalar, kindOf, OVER_BUDGET, StateWalk } from "./state-encoder.ts"
+import { isScalar, kindOf, OVER_BUDGET, StateWalk, VALUE_BYTES } from "./state-encoder.ts"
 import { tableSlotOf } from "./table-slot.ts"
 import { Unsupported } from "./unsupported.ts"
 import type { ValueClasses } from "./value-class.ts"
 
-// Outcomes depend on which fields this file marks. Change that only with `SEMANTICS_VERSION`.
+// Outcomes depend on which fields this file marks, and on its sizes. Change them only with `SEMANTICS_VERSION`.
 
 const { isProxy } = process.getBuiltinModule("node:util").types
 
 /** The number of values that one check visits. */
 export const CHECKED_VALUES_MAX = 256
 
-/** The names of the fields that are too large to check, or `"all"` if there are too many fields. */
+/** What the checks of an actor have found out about its size. */
 export interface LargeFieldMarks {
+  /** The names of the fields that are too large to check, or `"all"` if there are too many fields. */
   largeFields: Set<string> | "all" | undefined
+  /** A rough size of the encoded state. Checks only raise it. */
+  stateBytes: number
 }
 
 /**
@@ -28,11 +31,13 @@ export function checkState(
   values: ValueClasses,
   marks: LargeFieldMarks,
 ): Unsupported | "copy" | undefined {
-  if (isOrdinaryActor(actor, values, marks.largeFields)) return undefined
+  if (isOrdinaryActor(actor, values, marks.largeFields)) return raiseSize(marks, visitedBytes)
   try {
     for (;;) {
       const walk = asOwnWork(() => walkSmallFields(actor, values, marks))
-      if (walk !== undefined) return walk.isExact ? undefined : "copy"
+      if (walk === undefined) continue
+      raiseSize(marks, walk.visitedBytes)
+      return walk.isExact ? undefined : "copy"
     }
   } catch (cause) {
     if (cause instanceof Unsupported) return cause
@@ -52,6 +57,7 @@ export interface StateChanges {
 export function checkLargeState(
   actor: object,
   values: ValueClasses,
+  marks: LargeFieldMarks,
   changes?: StateChanges,
 ): Unsupported | "copy" | undefined {
   const walk = new StateWalk(undefined, actor, values, { isChecked: changes?.isChecked })
@@ -59,13 +65,21 @@ export function checkLargeState(
     asOwnWork(() => {
       const fields = walk.begin()
       for (const [i, name] of fields.names.entries()) walk.field(name, fields.values[i])
-      if (changes !== undefined) walk.field("", [...changes.written])
+      raiseSize(marks, walk.visitedBytes)
+      if (changes === undefined) return
+      walk.visitedBytes = 0
+      walk.field("", [...changes.written])
+      marks.stateBytes += walk.visitedBytes
     })
     return walk.end().isExact ? undefined : "copy"
   } catch (cause) {
     if (cause instanceof Unsupported) return cause
     throw cause
   }
+}
+
+function raiseSize(marks: LargeFieldMarks, bytes: number): undefined {
+  if (bytes > marks.stateBytes) marks.stateBytes = bytes
 }
 
 /** Returns undefined if it has marked a field. */
@@ -107,6 +121,8 @@ function exceeds(actor: object, values: ValueClasses, name: string, size: number
 
 /** The number of values that the shortcut may still visit. It also ends a cycle. */
 let budget = 0
+/** The rough size of the values that the shortcut has visited. */
+let visitedBytes = 0
 
 /**
  * A shortcut for ordinary trees, which runs no user code. The walk accepts whatever it accepts, without a new mark,
@@ -117,6 +133,7 @@ function isOrdinaryActor(
   { tables }: ValueClasses,
   largeFields: LargeFieldMarks["largeFields"],
 ): boolean {
+  visitedBytes = 0
   if (!Object.isExtensible(actor)) return false
   if (largeFields === "all") return !Object.hasOwn(actor, RESERVED_FIELD)
   budget = CHECKED_VALUES_MAX
@@ -133,6 +150,7 @@ function isOrdinaryActor(
 
 function isOrdinary(value: unknown): boolean {
   if (--budget < 0) return false
+  visitedBytes += typeof value === "string" ? VALUE_BYTES + value.length : VALUE_BYTES
   return typeof value === "object" && value !== null ? isOrdinaryObject(value) : isScalar(value)
 }
 

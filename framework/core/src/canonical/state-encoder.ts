@@ -70,6 +70,9 @@ export interface StateReport {
 /** Thrown by a walk that has used up its budget. */
 export const OVER_BUDGET: unique symbol = Symbol("over budget")
 
+/** The size that a walk assumes for each value, besides the contents of a string or a byte array. */
+export const VALUE_BYTES = 8
+
 /** A proxy can invent values without end. */
 const PROXIES_MAX = 100_000
 /** A path quotes keys, which may be megabytes long. */
@@ -90,6 +93,8 @@ export class StateWalk implements StateReport {
   hasSharing = false
   /** The number of values that the walk may still visit. */
   budget = Number.POSITIVE_INFINITY
+  /** The rough size of the values that the walk has visited. */
+  visitedBytes = 0
   readonly #writer: ByteWriter | undefined
   readonly #actor: object
   readonly #values: ValueClasses
@@ -154,6 +159,7 @@ export class StateWalk implements StateReport {
 
   #item(container: number, key: unknown, value: unknown, depth: number): void {
     if (--this.budget < 0) throw OVER_BUDGET
+    this.visitedBytes += typeof value === "string" ? VALUE_BYTES + value.length : VALUE_BYTES
     if (isScalar(value)) return this.#writer && writeValue(this.#writer, value, this.#path, 0)
     this.#path.kinds[depth] = container
     this.#path.keys[depth] = key
@@ -352,6 +358,7 @@ export class StateWalk implements StateReport {
   #bytes(kind: number, value: object): void {
     if (!Object.isExtensible(value)) this.#copy()
     const view = viewOf(value)
+    this.visitedBytes += view.length
     if (view.length > 0) (this.#views ??= []).push(view)
     this.#writer?.byte(kind)
     this.#writer?.bytes(view)

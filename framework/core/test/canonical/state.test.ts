@@ -32,7 +32,7 @@ import { runs } from "../runs.ts"
 import { fields as ordinaryFields } from "./value.ts"
 
 const values = new ValueClasses([AMOUNT])
-const check = (fields: object, marks: LargeFieldMarks = { largeFields: undefined }) =>
+const check = (fields: object, marks: LargeFieldMarks = { largeFields: undefined, stateBytes: 0 }) =>
   checkState(fields, values, marks)
 const reload = (fields: object, options?: StateOptions) =>
   decodeState(encodeState(fields, values.wire, options), values)
@@ -210,8 +210,8 @@ describe("the check", () => {
     [{ a: zeros(200), b: zeros(5000) }, new Set(["b"])],
     [Object.fromEntries(zeros(257).entries()), "all"],
   ])("marks the largest fields until 256 values remain (%#)", (fields, largeFields) => {
-    const marks = { largeFields: undefined }
-    expect([check(fields, marks), marks]).toEqual([undefined, { largeFields }])
+    const marks = { largeFields: undefined, stateBytes: 0 }
+    expect([check(fields, marks), marks.largeFields]).toEqual([undefined, largeFields])
     expect(check({ ...fields, "lockstep/answers": 1 }, marks)).toBeInstanceOf(Unsupported)
   })
 })

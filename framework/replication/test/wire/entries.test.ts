@@ -32,6 +32,7 @@ describe("the kinds of log entries", () => {
       "21 QuarantineRequest",
       "22 Secret",
       "23 CodeAnnouncement",
+      "24 ChangeAllowance",
     ])
   })
 

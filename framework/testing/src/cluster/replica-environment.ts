@@ -94,6 +94,7 @@ export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
     | "actorBytesMax"
     | "actorHeadroom"
     | "isHeapCrowded"
+    | "changedBytesMin"
     | "checkpointEveryBatches"
     | "checkpointEveryBytes"
     | "checkpointRows"

@@ -105,6 +105,8 @@ export class CandidateBuildVerifier {
     this.#own = new ShadowState({ ...options, definitions }, { ...setup, semantics: SEMANTICS_VERSION })
     this.#stated =
       stated && new ShadowState({ ...options, definitions: stated }, { ...setup, semantics: undefined })
+    // Votes show which calls an entry's budget has postponed. Two builds that count no actors cannot differ in that.
+    if (stated === undefined) this.#own.countActors()
     this.#comparison = new OutcomeComparator(options, quorum.votes)
   }
 
@@ -226,6 +228,11 @@ class ShadowState {
 
   get executed(): number {
     return this.#state.execution.executed
+  }
+
+  /** Counts the changed actors towards each entry's budget, as replicas do. */
+  countActors(): void {
+    this.#actors.trackChanges()
   }
 
   /** Throws WrongBuild if a replica of the candidate build would refuse to start from the checkpoint. */

@@ -34,6 +34,7 @@ import type { StateMachineReplicaOptions } from "./options.ts"
 import { type AppliedEntry, type PartitionState } from "./partition-state.ts"
 import type { PeerComparison } from "./stalemate.ts"
 import { AppendBackoff } from "./append-backoff.ts"
+import { ChangeAllowance } from "./change-allowance.ts"
 import { STATE_MACHINE_ENTRIES } from "./entries.ts"
 
 /**
@@ -123,6 +124,7 @@ interface PartialCheckpoint {
 
 /** Schedules and takes this replica's checkpoints, and compares them with the attestations in the log. */
 export class CheckpointTracker {
+  readonly allowance: ChangeAllowance
   readonly #options: StateMachineReplicaOptions
   readonly #state: PartitionState
   readonly #voter: Voter
@@ -186,6 +188,7 @@ export class CheckpointTracker {
     this.#options = options
     this.#state = state
     this.#voter = voter
+    this.allowance = new ChangeAllowance(options, voter)
     this.#actors = actors
     this.#sessions = sessions
     this.#outbox = state.messaging?.outbox
@@ -291,9 +294,10 @@ export class CheckpointTracker {
    */
   read(
     { seq, payload, source }: Entry,
-    { envelope, result, messages, prunedRows, changedPages }: AppliedEntry,
+    applied: AppliedEntry,
     isReplayed: boolean,
   ): ReadonlyArray<CheckpointChanges> {
+    const { envelope, result, messages, prunedRows, changedPages } = applied
     const { checkpointEveryBatches, checkpointEveryBytes = Number.POSITIVE_INFINITY } = this.#options
     if (checkpointEveryBatches === undefined || seq === this.#markedAt) return NONE
     if (result._tag === "Compacted") this.#compactedAt = seq
@@ -319,7 +323,9 @@ export class CheckpointTracker {
     this.#batches += batches
     this.#changedPages += changedPages
     if (changedPages > 0) this.#quietTicks = 0
+    this.allowance.read(applied)
     const isDue =
+      this.allowance.isExhausted ||
       (result._tag === "EarlyCheckpoint" && result.asOf >= this.#lastSeq) ||
       this.#batches >= checkpointEveryBatches ||
       this.#commands >= COMMANDS_BETWEEN_CHECKPOINTS_MAX ||
@@ -427,6 +433,7 @@ export class CheckpointTracker {
     invariant(position.seq >= this.#lastSeq, "checkpoints begin in the order of the log")
     this.#markedAt = this.#lastSeq = position.seq
     this.#requestTicks = this.#changedPages = 0
+    this.allowance.reset()
     this.#uncompared = { ticks: 0, ticksMax: UNCOMPARED_TICKS }
     this.#batches = this.#commands = this.#bytes = this.#bytesSinceSerialized = this.#attestations = 0
     const before = this.#takeRows(Number.POSITIVE_INFINITY)
@@ -564,6 +571,7 @@ export class CheckpointTracker {
     { withholdsResults }: { readonly withholdsResults: boolean },
   ): Uint8Array | undefined {
     if (this.#requestTicks > 0) this.#requestTicks--
+    this.allowance.tick()
     this.#quietTicks++
     if (this.#batches > 0) this.#uncompared.ticks++
     if (this.#voter.probation === "open" && this.#changes !== undefined) this.#probationTicks++

@@ -72,6 +72,9 @@ export const STATE_MACHINE_ENTRIES = defineEntries({
     writer: replicaSource,
     body: struct({ replica, schema: varint, code: hexDigest }),
   }),
+
+  /** A voter has memory for changed actors of this size. It counts until the next checkpoint: see `ChangeAllowance`. */
+  ChangeAllowance: entryKind({ kind: 24, writer: replicaSource, body: struct({ replica, bytes: varint }) }),
 })
 
 export type StateMachineEnvelope = EnvelopeOf<typeof STATE_MACHINE_ENTRIES.kinds>

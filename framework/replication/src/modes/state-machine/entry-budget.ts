@@ -2,7 +2,7 @@ import { budgetsEntries, EARLIER_BATCH_PAGE_BYTES_MAX } from "./earlier/rules.ts
 
 // Replicas vote on the commands that this file postpones. Change its limits only with `SEMANTICS_VERSION`.
 
-/** An entry starts no further call once it has written this many bytes of pages, messages, timers and events. */
+/** An entry starts no further call once it has changed this many bytes of actors, pages, messages, timers and events. */
 const ENTRY_BYTES_MAX = 16 * 1024 * 1024
 
 /** The kinds of work in an entry, in the order in which they execute. */
@@ -10,6 +10,7 @@ export type EntryStage = "timers" | "commands" | "messages"
 
 /** Counters that only grow, and on whose growth all replicas agree. */
 interface WorkCounters {
+  actorBytes(): number
   pageBytes(): number
   sentBytes(): number
 }
@@ -43,7 +44,7 @@ export class EntryBudget {
   }
 
   get #bytes(): number {
-    return this.#counters.pageBytes() + this.#counters.sentBytes()
+    return this.#counters.actorBytes() + this.#counters.pageBytes() + this.#counters.sentBytes()
   }
 
   #allowsEarlierCommand(count: number): boolean {

@@ -23,7 +23,7 @@ import { BatchExecutor } from "./batch-executor.ts"
 import { BuildCutover } from "./build-cutover.ts"
 import type { Checkpointer, CheckpointHeader } from "./checkpoint.ts"
 import { CodeAgreement } from "./code-agreement.ts"
-import { countsRewrittenPages, votesOnStuckCalls } from "./earlier/rules.ts"
+import { budgetsEntries, countsRewrittenPages, votesOnStuckCalls } from "./earlier/rules.ts"
 import { UnrecordedCalls } from "./earlier/unrecorded-calls.ts"
 import { EntryBudget } from "./entry-budget.ts"
 import { STATE_MACHINE_ENTRIES, type StateMachineEnvelope } from "./entries.ts"
@@ -69,6 +69,8 @@ export interface AppliedEntry {
   readonly prunedRows: number
   /** The number of pages that the entry has added to the next checkpoint, and a share for each that it has written. */
   readonly changedPages: number
+  /** The rough size of the actors that the entry has added to the next checkpoint. Earlier rules count nothing. */
+  readonly changedBytes: number
 }
 
 interface PartitionStateSetup {
@@ -111,6 +113,7 @@ export class PartitionState {
   readonly #options: StateMachineReplicaOptions
   readonly #cursor: LogCursor
   readonly #budget = new EntryBudget({
+    actorBytes: () => this.actors.changedBytes,
     pageBytes: () => this.actors.pages.writtenBytes,
     sentBytes: () => this.messaging?.outbox.sentBytes ?? 0,
   })
@@ -277,7 +280,7 @@ export class PartitionState {
     const wasAnswered = isReplayed && this.#options.takesOverAt === undefined
     this.gate.beginEntry(this.#cursor, this.votesOnStuckCalls ? this.#options.watchdog?.watch : undefined)
     this.#budget.beginEntry(this.#semantics)
-    const { pages } = this.actors
+    const { pages, changedBytes: changedBefore } = this.actors
     const [pagesBefore, bytesBefore] = [pages.changedCount, pages.writtenBytes]
     const result =
       envelope === undefined ? REJECTED : this.#apply(envelope, entry.source, wasAnswered, outputs)
@@ -288,7 +291,8 @@ export class PartitionState {
       written > 0 && countsRewrittenPages(this.#semantics) ? written / REWRITTEN_BYTES_PER_PAGE : 0
     const messages = this.messaging?.takeExecuted() ?? 0
     const changedPages = pages.changedCount - pagesBefore + rewrites
-    return { envelope, result, messages, prunedRows: this.#prunedRows, changedPages }
+    const changedBytes = budgetsEntries(this.#semantics) ? this.actors.changedBytes - changedBefore : 0
+    return { envelope, result, messages, prunedRows: this.#prunedRows, changedPages, changedBytes }
   }
 
   /** Returns a skipped execution that a reader ahead has found, and whose changes this state holds. */
@@ -334,6 +338,8 @@ export class PartitionState {
       case "BuildAnnouncement":
       case "AbandonBuild":
         return DONE // the cutover has read them
+      case "ChangeAllowance":
+        return DONE // the checkpoint tracker reads it
       case "ErasuresSaved":
         return DONE // only truncation reads it
       case "RulesAnnouncement":

@@ -250,6 +250,8 @@ export class StateMachineReplica implements ReplicaProtocol {
     const wantsCheckpoint = this.#isExecuting && (isSplitting || this.#checkpoints.isNeededEarly)
     const request = wantsCheckpoint ? this.#checkpoints.earlyRequest(this.#cursor.seq) : undefined
     if (request !== undefined) outputs.push({ _tag: "Append", bytes: request })
+    const allowance = this.#isExecuting ? this.#checkpoints.allowance.takeStatement() : undefined
+    if (allowance !== undefined) outputs.push({ _tag: "Append", bytes: allowance })
     this.#stepVerdicts(outputs)
     for (const salvage of this.#state.actors.takeSalvages())
       outputs.push({ _tag: "Report", event: { event: "salvaged", ...salvage } })

@@ -69,7 +69,7 @@ describe("the budget of an entry", () => {
 
   it("leaves half to the callers, and lets each stage make one call", () => {
     let bytes = 5
-    const budget = new EntryBudget({ pageBytes: () => bytes, sentBytes: () => bytes })
+    const budget = new EntryBudget({ actorBytes: () => 0, pageBytes: () => bytes, sentBytes: () => bytes })
     budget.beginEntry(6)
     bytes += 4 * MIB
     expect([budget.allows("timers", 1), budget.allows("commands", 1)]).toEqual([false, true])
@@ -79,7 +79,11 @@ describe("the budget of an entry", () => {
 
   it("is only that of a batch's own pages under earlier rules", () => {
     let bytes = 0
-    const budget = new EntryBudget({ pageBytes: () => bytes, sentBytes: () => 9 * bytes })
+    const budget = new EntryBudget({
+      actorBytes: () => 0,
+      pageBytes: () => bytes,
+      sentBytes: () => 9 * bytes,
+    })
     budget.beginEntry(5)
     bytes += 100 * MIB
     expect([budget.allows("timers", 1), budget.allows("commands", 0)]).toEqual([true, true])

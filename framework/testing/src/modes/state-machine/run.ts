@@ -371,9 +371,11 @@ function namesBuild({ header }: { readonly header: Uint8Array }): boolean {
   return decodeCheckpointHeader(header).builds !== undefined
 }
 
-/** Counts every entry but a statement that the replica is stuck, and a request for the checkpoint that may confirm it. */
+/** Counts every entry but a statement that the replica is stuck, and those that only schedule checkpoints. */
 function isVoteOrAttestation(output: ReplicaOutput): boolean {
   return output._tag === "Append"
-    ? !["Stuck", "EarlyCheckpoint"].includes(STATE_MACHINE_ENTRIES.decode(output.bytes)._tag)
+    ? !["Stuck", "EarlyCheckpoint", "ChangeAllowance"].includes(
+        STATE_MACHINE_ENTRIES.decode(output.bytes)._tag,
+      )
     : output._tag === "Send"
 }
