@@ -28,7 +28,7 @@ export class ActorDirectory {
 
   /** `stored` finds the rows of the last checkpoint. `evicted` is set if actors may be only there. */
   useCheckpoints(stored: StoredRowIds, evicted: ActorRowSource | undefined): void {
-    this.#keys = new KeyIndex(stored, () => this.#unstoredIds())
+    this.#keys = new KeyIndex(stored, () => this.#unstoredIds(), evicted?.isCoveredBy)
     this.#evicted = evicted
     this.#storedSeq = 0
   }

@@ -1,4 +1,4 @@
-import { bucketOf } from "@lockstep/core"
+import { bucketOf, Malformed, type StateTree } from "@lockstep/core"
 import type { BucketKeys } from "./key-listing.ts"
 import { actorRowIdPrefix } from "./row-id.ts"
 
@@ -16,11 +16,20 @@ export interface StoredRowIds {
 export class KeyIndex {
   readonly #stored: StoredRowIds | undefined
   readonly #unstoredIds: () => Iterable<string>
+  readonly #isComplete: StateTree["isCoveredBy"] | undefined
   #unstored: Map<number, Set<string>> | undefined
 
-  /** `unstoredIds` returns the id of every existing row that `stored` may lack. */
-  constructor(stored: StoredRowIds | undefined, unstoredIds: () => Iterable<string>) {
+  /**
+   * `unstoredIds` returns the id of every row that `stored` may lack. `isComplete` compares the ids that were found with
+   * the checkpoint's digests, because a damaged disk could hide some.
+   */
+  constructor(
+    stored: StoredRowIds | undefined,
+    unstoredIds: () => Iterable<string>,
+    isComplete?: StateTree["isCoveredBy"],
+  ) {
     this.#stored = stored
+    this.#isComplete = isComplete
     this.#unstoredIds = unstoredIds
   }
 
@@ -42,18 +51,29 @@ export class KeyIndex {
     this.#unstored = undefined
   }
 
-  /** The result is valid until the rows change. `exists` decides about each row that the index finds. */
+  /**
+   * `exists` decides about each row that the index finds. The result is valid until the rows change, and throws Malformed
+   * if the disk has lost an id.
+   */
   keysOf(type: string, exists: (id: string, key: string) => boolean): BucketKeys {
     const prefix = actorRowIdPrefix(type)
     const storedIn = this.#storedIdsOf(prefix)
-    return (bucket) => {
+    const completeIdsIn = (bucket: number): ReadonlySet<string> | undefined => {
       const unstored = (this.#unstored ??= byBucket(this.#unstoredIds()))
+      const ids = new Set<string>()
+      for (const found of [storedIn(bucket), unstored.get(bucket) ?? []])
+        for (const id of found) if (id.startsWith(prefix)) ids.add(id)
+      return this.#isComplete?.(bucket, prefix, ids) === false ? undefined : ids
+    }
+    return (bucket) => {
+      // The index omits deleted rows, and the digests may still cover one that is not written yet. A new index has them.
+      const ids = completeIdsIn(bucket) ?? (this.reset(), completeIdsIn(bucket))
+      if (ids === undefined) throw new Malformed(`the stored key of an actor of ${type} is damaged`)
       const keys: Array<string> = []
-      for (const ids of [storedIn(bucket), unstored.get(bucket) ?? []])
-        for (const id of ids) {
-          const key = id.slice(prefix.length)
-          if (id.startsWith(prefix) && exists(id, key)) keys.push(key)
-        }
+      for (const id of ids) {
+        const key = id.slice(prefix.length)
+        if (exists(id, key)) keys.push(key)
+      }
       return keys
     }
   }

@@ -30,6 +30,8 @@ export class StateTree {
    */
   readonly #stale = new Set<number>()
   readonly #fresh = new Set<number>()
+  /** For each prefix of ids, the number of its rows in each bucket. A prefix ends with the second NUL of an id. */
+  readonly #counts = new Map<string, Int32Array>()
   #size = 0
 
   /** Number of rows. */
@@ -48,13 +50,20 @@ export class StateTree {
     return this.#buckets[indexOf(name)]?.has(name, binaryDigest(bytes)) === true
   }
 
+  /** Whether `ids`, which start with `prefix`, include all rows of a bucket that do. The prefix ends with its second NUL. */
+  isCoveredBy(bucket: number, prefix: string, ids: ReadonlySet<string>): boolean {
+    let missing = this.#counts.get(prefix)?.[bucket] ?? 0
+    for (const id of ids) if (this.has(id)) missing--
+    return missing <= 0
+  }
+
   /** Inserts or updates a row. Returns whether the tree changed. */
   set(id: string, bytes: Uint8Array): boolean {
     const name = binaryDigest(id)
     const index = indexOf(name)
     const change = (this.#buckets[index] ??= new Bucket()).set(name, binaryDigest(bytes))
     if (change === "same") return false
-    if (change === "new") this.#size++
+    if (change === "new") this.#count(id, index, 1)
     this.#stale.add(index)
     return true
   }
@@ -64,9 +73,16 @@ export class StateTree {
     const name = binaryDigest(id)
     const index = indexOf(name)
     if (this.#buckets[index]?.delete(name) !== true) return false
-    this.#size--
+    this.#count(id, index, -1)
     this.#stale.add(index)
     return true
+  }
+
+  #count(id: string, bucket: number, change: 1 | -1): void {
+    this.#size += change
+    const prefix = id.slice(0, id.indexOf("\0", id.indexOf("\0") + 1) + 1)
+    const counts = this.#counts.getOrInsertComputed(prefix, () => new Int32Array(STATE_TREE_BUCKET_COUNT))
+    counts[bucket] = (counts[bucket] ?? 0) + change
   }
 
   /**

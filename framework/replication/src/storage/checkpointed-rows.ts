@@ -140,7 +140,11 @@ export class CheckpointedRows {
       bytesInMemory,
       ownBytes,
     )
-    this.#keys = new KeyIndex(options.shelf, () => Array.from(this.#rows.committed(), ([id]) => id))
+    this.#keys = new KeyIndex(
+      options.shelf,
+      () => Array.from(this.#rows.committed(), ([id]) => id),
+      options.shelf && ((bucket, prefix, ids) => this.#tree.isCoveredBy(bucket, prefix, ids)),
+    )
   }
 
   /** Number of actors, without tombstones and pages. */

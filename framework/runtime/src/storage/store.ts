@@ -182,18 +182,12 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     return (row?.["bytes"] as VersionRow["bytes"] | undefined) ?? undefined // matches the SQL schema
   }
 
-  /**
-   * Returns the id of each stored row version in a bucket that starts with `prefix`, which ends with NUL. Throws StoreDamaged
-   * for an id that belongs in another bucket, because a listing would otherwise omit its actor.
-   */
+  /** Returns the id of each stored row version in a bucket that starts with `prefix`, which ends with NUL. */
   ids(bucket: number, prefix: string): Iterable<string> {
-    return this.#namingDamage(() =>
-      this.#statements.ids.all(bucket, prefix, `${prefix.slice(0, -1)}\u0001`).map((row) => {
-        const id = row["name"] as string // matches the SQL schema
-        if (bucketOfRow(id) !== bucket) throw new Malformed(`a row in bucket ${bucket} has a wrong id`)
-        return id
-      }),
+    const rows = this.#namingDamage(() =>
+      this.#statements.ids.all(bucket, prefix, `${prefix.slice(0, -1)}\u0001`),
     )
+    return rows.map((row) => row["name"] as string) // matches the SQL schema
   }
 
   manifest(seq: number): ReturnType<CheckpointTransferSource["manifest"]> {

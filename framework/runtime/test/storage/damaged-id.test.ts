@@ -1,18 +1,37 @@
 import { readFileSync, writeFileSync } from "node:fs"
-import { bucketOfRow, StoreDamaged } from "@lockstep/replication"
+import { actorRowId, KeyIndex } from "@lockstep/actor"
+import { bucketOf, Malformed, StateTree } from "@lockstep/core"
 import { expect, it } from "vitest"
 import { CheckpointStore } from "../../src/storage/store.ts"
 import { checkpointOf, PLACE, temporaryFolder } from "./filled-store.ts"
 
-it("a listing reports a flipped bit in a stored key as damage, and does not omit the key", () => {
-  const [folder, prefix] = [temporaryFolder(), "actor\0Book\0"]
-  const id = `${prefix}ledger`
-  const store = new CheckpointStore(folder, PLACE)
-  store.write(checkpointOf(7, new Map([[id, Buffer.from("row")]])))
-  expect([...store.ids(bucketOfRow(id), prefix)]).toEqual([id])
-  store.close()
-  writeFileSync(store.file, readFileSync(store.file, "latin1").replaceAll("ledger", "ledges"), "latin1")
-  const damaged = new CheckpointStore(folder, PLACE)
-  expect(() => damaged.ids(bucketOfRow(id), prefix)).toThrow(StoreDamaged)
-  damaged.close()
-})
+it.each([
+  { part: "key", sound: "ledger", damaged: "ledges" },
+  { part: "class", sound: "Book", damaged: "Cook" },
+])(
+  "a listing reports a flipped bit in a stored $part as damage, and does not omit the key",
+  ({ sound, damaged }) => {
+    const [folder, id, row, tree] = [
+      temporaryFolder(),
+      actorRowId("Book", "ledger"),
+      Buffer.from("row"),
+      new StateTree(),
+    ]
+    const list = (): ReadonlyArray<string> => {
+      const store = new CheckpointStore(folder, PLACE)
+      try {
+        const index = new KeyIndex(store, () => [], tree.isCoveredBy.bind(tree))
+        return [...(index.keysOf("Book", (one) => tree.has(one))(bucketOf(id)) ?? [])]
+      } finally {
+        store.close()
+      }
+    }
+    const store = new CheckpointStore(folder, PLACE)
+    tree.set(id, row)
+    store.write(checkpointOf(7, new Map([[id, row]])))
+    store.close()
+    expect(list()).toEqual(["ledger"])
+    writeFileSync(store.file, readFileSync(store.file, "latin1").replaceAll(sound, damaged), "latin1")
+    expect(list).toThrow(Malformed)
+  },
+)

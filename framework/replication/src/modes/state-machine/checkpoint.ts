@@ -40,6 +40,7 @@ import { unlessDeleted } from "../../storage/dirty-rows.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
 import {
   actorRowId,
+  actorRowIdPrefix,
   parseActorRow,
   damagedRowError,
   SECRET_ROW_ID,
@@ -241,7 +242,10 @@ export class Checkpointer {
         if (actor !== undefined && has(actor.type, actor.key)) yield actor
       }
     }
-    return { read, has, rows }
+    // The outbox keeps its unwritten rows itself, where a listing does not look.
+    const isCoveredBy: StateTree["isCoveredBy"] = (bucket, prefix, ids) =>
+      prefix === actorRowIdPrefix(OUTBOX_CLASS.type) || this.#tree.isCoveredBy(bucket, prefix, ids)
+    return { read, has, isCoveredBy, rows }
   }
 }
 
