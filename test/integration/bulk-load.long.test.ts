@@ -5,14 +5,11 @@ import { Book, PrimaryBook } from "./scanned-book.ts"
 
 const BOOKS = 600
 
-it.each([
-  { actorClass: Book, names: ["r0"], by: "calls" },
-  { actorClass: Book, names: ["r0"], by: "messages" },
-  { actorClass: PrimaryBook, names: ["r0", "r1"], by: "calls" },
-  { actorClass: PrimaryBook, names: ["r0", "r1"], by: "messages" },
-])("fills tables of $actorClass.name by $by within 512 MiB", { timeout: 600_000 }, async (given) => {
-  const { actorClass, names, by } = given
-  await using group = await ProcessGroup.start({
+function startGroup(
+  actorClass: { readonly name: string },
+  names: ReadonlyArray<string>,
+): Promise<ProcessGroup> {
+  return ProcessGroup.start({
     module: new URL("scanned-book.ts", import.meta.url),
     names,
     disks: true,
@@ -21,6 +18,20 @@ it.each([
       NODE_OPTIONS: `${ON_PACKAGE} --max-old-space-size=256 --max-semi-space-size=1`,
     },
   })
+}
+
+function expectWithin512MiB({ replicas }: ProcessGroup): void {
+  for (const { pid = 0 } of replicas) expect(processMemory(pid)?.peakBytes).toBeLessThan(512 * 2 ** 20)
+}
+
+it.each([
+  { actorClass: Book, names: ["r0"], by: "calls" },
+  { actorClass: Book, names: ["r0"], by: "messages" },
+  { actorClass: PrimaryBook, names: ["r0", "r1"], by: "calls" },
+  { actorClass: PrimaryBook, names: ["r0", "r1"], by: "messages" },
+])("fills tables of $actorClass.name by $by within 512 MiB", { timeout: 600_000 }, async (given) => {
+  const { actorClass, names, by } = given
+  await using group = await startGroup(actorClass, names)
   await using client = await group.connect({ limits: { deadlineMs: 70_000 } })
   const book = (index: number) => client.actor(actorClass, `b${index}`)
   let next = 0
@@ -30,5 +41,22 @@ it.each([
   if (by === "calls") await Promise.all(Array.from({ length: 64 }, caller))
   else await book(0).scanAll(BOOKS)
   await expect.poll(() => book(BOOKS - 1).size(), { timeout: 400_000, interval: 1000 }).toBe(160)
-  for (const { pid = 0 } of group.replicas) expect(processMemory(pid)?.peakBytes).toBeLessThan(512 * 2 ** 20)
+  expectWithin512MiB(group)
 })
+
+it.each([
+  { actorClass: Book, names: ["r0"] },
+  { actorClass: PrimaryBook, names: ["r0", "r1"] },
+])(
+  "calls 1,000 large actors of $actorClass.name at once within 512 MiB",
+  { timeout: 600_000 },
+  async (given) => {
+    const { actorClass, names } = given
+    await using group = await startGroup(actorClass, names)
+    await using client = await group.connect({ limits: { deadlineMs: 280_000 } })
+    const books = Array.from({ length: 1000 }, (_, index) => client.actor(actorClass, `b${index}`))
+    for (const before of [0, 600_000])
+      expect(new Set(await Promise.all(books.map((book) => book.paint())))).toEqual(new Set([before]))
+    expectWithin512MiB(group)
+  },
+)

@@ -3,6 +3,16 @@ import { type ActorContext, Command, primaryBackup, Query, Replicated, stateMach
 class Pages {
   lines = new Table<number, string>()
 
+  cover = ""
+
+  /** Stores 600 kB in an ordinary field, and returns the size before. */
+  @Command()
+  paint(): number {
+    const { length } = this.cover
+    this.cover = `${length}`.padEnd(600_000, ".")
+    return length
+  }
+
   /** Writes 600 kB. */
   @Command()
   scan(): void {

@@ -34,7 +34,7 @@ const CONSTANTS: Readonly<Record<string, string>> = {
   "the period of a recurring timer": "actor/send-options PERIOD_MS_MIN",
   "a chain of messages": "replication/outbox/settings hops",
   "a class's timers": "replication/outbox/settings perEntry",
-  "the pages, messages and events that one log entry writes":
+  "the actors, pages, messages and events of one log entry":
     "replication/modes/state-machine/entry-budget ENTRY_BYTES_MAX",
   "a class's backlog": "replication/outbox/settings classBacklogBytes",
   "a partition's timers": "replication/outbox/settings partitionBacklogBytes",
