@@ -1,4 +1,4 @@
-import { bucketOf, Malformed, type StateTree } from "@lockstep/core"
+import { bucketOf, type StateTree, StoreDamaged } from "@lockstep/core"
 import type { BucketKeys } from "./key-listing.ts"
 import { actorRowIdPrefix } from "./row-id.ts"
 
@@ -52,7 +52,7 @@ export class KeyIndex {
   }
 
   /**
-   * `exists` decides about each row that the index finds. The result is valid until the rows change, and throws Malformed
+   * `exists` decides about each row that the index finds. The result is valid until the rows change, and throws StoreDamaged
    * if the disk has lost an id.
    */
   keysOf(type: string, exists: (id: string, key: string) => boolean): BucketKeys {
@@ -68,7 +68,7 @@ export class KeyIndex {
     return (bucket) => {
       // The index omits deleted rows, and the digests may still cover one that is not written yet. A new index has them.
       const ids = completeIdsIn(bucket) ?? (this.reset(), completeIdsIn(bucket))
-      if (ids === undefined) throw new Malformed(`the stored key of an actor of ${type} is damaged`)
+      if (ids === undefined) throw new StoreDamaged(`the stored key of an actor of ${type} is damaged`)
       const keys: Array<string> = []
       for (const id of ids) {
         const key = id.slice(prefix.length)

@@ -10,6 +10,9 @@ export class Malformed extends Error {
   override readonly name = "Malformed"
 }
 
+/** Thrown when the data on this replica's disk differs from what was written. */
+export class StoreDamaged extends Malformed {}
+
 /** Returns the result of `read`, or undefined if it throws {@link Malformed}. */
 export function unlessMalformed<Value>(read: () => Value): Value | undefined {
   try {

@@ -226,7 +226,6 @@ export {
   Scrubber,
   type ScrubberOutput,
 } from "./storage/scrubber.ts"
-export { StoreDamaged } from "./storage/store-damaged.ts"
 export { type CheckpointTransferSource, transferRepliesTo } from "./storage/transfer-replies.ts"
 export { PartAssembler } from "./wire/part-assembler.ts"
 export {

@@ -16,6 +16,7 @@ import {
   ownBytes,
   PAGE_TYPE,
   requireFreeStack,
+  StoreDamaged,
 } from "@lockstep/core"
 import {
   RESIDENT_ACTOR_BYTES_MAX,
@@ -35,7 +36,6 @@ import { SPLIT_ROW_ID } from "../split/state.ts"
 import { parseActorRow, damagedRowError, isActorRowId, isPageRowId, parseSessionRowId } from "./row.ts"
 import { DirtyRows, unlessDeleted } from "./dirty-rows.ts"
 import { IncrementalCheckpoint } from "./incremental-checkpoint.ts"
-import { StoreDamaged } from "./store-damaged.ts"
 
 /**
  * A checkpoint is due once the shared log has grown by this many entries since the last checkpoint. Replicas

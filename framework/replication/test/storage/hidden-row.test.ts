@@ -1,5 +1,5 @@
 import { actorRowId, type KeyPage, KEYS_CALL_KEY, KEYS_METHOD } from "@lockstep/actor"
-import { bucketOf, Malformed, ReplicaId, StateTree } from "@lockstep/core"
+import { bucketOf, StoreDamaged, ReplicaId, StateTree } from "@lockstep/core"
 import { stateMachine } from "@lockstep/replication"
 import { expect, it } from "vitest"
 import { CheckpointedRows } from "../../src/storage/checkpointed-rows.ts"
@@ -52,5 +52,5 @@ it("a replica with a journal reports a key that its disk hides as damage", () =>
   rows.restore({ header: new Uint8Array(), rows: disk }, tree.root())
   expect(rows.keysOf("Counter")(bucketOf(ID))).toEqual(["a"])
   disk.clear()
-  expect(() => rows.keysOf("Counter")(bucketOf(ID))).toThrow(Malformed)
+  expect(() => rows.keysOf("Counter")(bucketOf(ID))).toThrow(StoreDamaged)
 })

@@ -1,5 +1,11 @@
 import { join } from "node:path"
-import { type Digest, type Partition, ROSTER_REPLICAS_MAX, unlessMalformed } from "@lockstep/core"
+import {
+  type Digest,
+  type Partition,
+  ROSTER_REPLICAS_MAX,
+  unlessMalformed,
+  StoreDamaged,
+} from "@lockstep/core"
 import {
   NEWEST_CHECKPOINT,
   type RepairableCheckpoints,
@@ -12,7 +18,6 @@ import {
   type CheckpointTransferSource,
   type StagedBucket,
   type StagedCheckpoint,
-  StoreDamaged,
   mergeCheckpointDeltas,
   type TransferReply,
   type TransferRequest,

@@ -1,7 +1,13 @@
 import { existsSync, renameSync, rmSync, statSync } from "node:fs"
 import { dirname, join } from "node:path"
 import type { DatabaseSync } from "node:sqlite"
-import { type Digest, Malformed, STATE_TREE_BUCKET_COUNT, unlessMalformed } from "@lockstep/core"
+import {
+  type Digest,
+  Malformed,
+  STATE_TREE_BUCKET_COUNT,
+  unlessMalformed,
+  StoreDamaged,
+} from "@lockstep/core"
 import {
   type Checkpoint,
   type CheckpointChanges,
@@ -10,7 +16,6 @@ import {
   type CheckpointReader,
   type StagedBucket,
   type StagedCheckpoint,
-  StoreDamaged,
 } from "@lockstep/replication"
 import { openDatabase, removeDatabase, type RowSizeCategory, pageBytesOf } from "./database.ts"
 import { ID_SQL, BYTES_SQL, keepFromSql, PreparedStatements } from "./statements.ts"

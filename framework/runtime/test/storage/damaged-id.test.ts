@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from "node:fs"
 import { actorRowId, KeyIndex } from "@lockstep/actor"
-import { bucketOf, Malformed, StateTree } from "@lockstep/core"
+import { bucketOf, StoreDamaged, StateTree } from "@lockstep/core"
 import { expect, it } from "vitest"
 import { CheckpointStore } from "../../src/storage/store.ts"
 import { checkpointOf, PLACE, temporaryFolder } from "./filled-store.ts"
@@ -32,6 +32,6 @@ it.each([
     store.close()
     expect(list()).toEqual(["ledger"])
     writeFileSync(store.file, readFileSync(store.file, "latin1").replaceAll(sound, damaged), "latin1")
-    expect(list).toThrow(Malformed)
+    expect(list).toThrow(StoreDamaged)
   },
 )

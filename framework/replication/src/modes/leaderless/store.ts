@@ -1,4 +1,4 @@
-import { type Digest, invariant, Malformed } from "@lockstep/core"
+import { type Digest, invariant, Malformed, StoreDamaged } from "@lockstep/core"
 import { decode, encode } from "@lockstep/core/codec"
 import {
   RESIDENT_ACTOR_BYTES_MAX,
@@ -8,7 +8,6 @@ import {
 import { mayHaveResets } from "../../crdt/counter-reset.ts"
 import { CheckpointedRows } from "../../storage/checkpointed-rows.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
-import { StoreDamaged } from "../../storage/store-damaged.ts"
 import { actorRowIdPrefix } from "../../storage/row.ts"
 import { DigestTree } from "./digest-tree.ts"
 import { LeaderlessCheckpointHeader, LeaderlessJournalRecord, type RosterState } from "./record.ts"

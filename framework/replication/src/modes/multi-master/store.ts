@@ -9,6 +9,7 @@ import {
   Malformed,
   SessionTable,
   StateTree,
+  StoreDamaged,
 } from "@lockstep/core"
 import {
   RESIDENT_ACTOR_BYTES_MAX,
@@ -30,7 +31,6 @@ import {
   parseSessionRowId,
 } from "../../storage/row.ts"
 import type { BatchActorRef } from "../../replica/prepared-batch.ts"
-import { StoreDamaged } from "../../storage/store-damaged.ts"
 import { DocumentCache } from "./document-cache.ts"
 import { isCausallyReady } from "./causal-buffer.ts"
 import { CausalHistory } from "./causal-history.ts"
