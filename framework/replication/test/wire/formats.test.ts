@@ -8,6 +8,7 @@ import {
   ReplicaId,
   SessionId,
 } from "@lockstep/core"
+import { clientIdOfRequest } from "../../../core/src/vote-request.ts"
 import { describe, expect, it } from "vitest"
 import { type Codec, decode, encode } from "@lockstep/core/codec"
 import { hasSlowMark, SLOW_MARK } from "../../src/client/replies.ts"
@@ -57,6 +58,17 @@ function pin<Value>(
     const invalid = Array.from({ length: head.length / 2 - 1 }, (_, last) => bytes.subarray(0, last + 1))
     if (tail === undefined) invalid.push(Buffer.concat([bytes, Buffer.of(0)]))
     for (const input of invalid) expect(() => decodeValue(input)).toThrow(Malformed)
+  })
+}
+
+/** Also checks that the client's id stands where a signed group looks for the signer. */
+function pinRequests<Value extends { readonly client: ClientId }>(
+  codec: Codec<Value>,
+  cases: ReadonlyArray<readonly [value: NoInfer<Value>, hex: string]>,
+): void {
+  pinCodec("request", codec, cases)
+  it.each(cases)("request %# names its signer", (value) => {
+    expect(clientIdOfRequest(encode(codec, value))).toBe(value.client)
   })
 }
 
@@ -150,7 +162,7 @@ describe("state machine", () => {
 
 describe("primary-backup", () => {
   const request = { client, term: 1, envelope }
-  pinCodec("request", pbRequest.ClientRequest, [
+  pinRequests(pbRequest.ClientRequest, [
     [{ _tag: "Execute", ...request, copy: 2 }, "510001630102 eeee"],
     [{ _tag: "LookUp", ...request }, "5101016301 eeee"],
     [{ _tag: "Read", ...request, maxStalenessMs: undefined, atLeast: 2 }, "51020163010002 eeee"],
@@ -318,7 +330,7 @@ describe("multi-master", () => {
   seen.advance({ writer, seq: 1 }, "h")
   seen.advance({ writer, seq: 2 }, run)
 
-  pinCodec("request", mmRequest.ClientRequest, [
+  pinRequests(mmRequest.ClientRequest, [
     [
       { _tag: "Execute", client, replica: r0, run, copy: 1, seen, envelope },
       "57000163027230016901010472307e770202010168020169 eeee",
@@ -326,7 +338,7 @@ describe("multi-master", () => {
     [{ _tag: "Locate", client, requestId: 1 }, "5701016301"],
     [
       { _tag: "Resend", ageMs: 9, client, replica: r0, run, copy: 1, seen, envelope },
-      "5702090163027230016901010472307e770202010168020169 eeee",
+      "5702016309027230016901010472307e770202010168020169 eeee",
     ],
   ])
 
@@ -384,7 +396,7 @@ describe("multi-master", () => {
 describe("leaderless", () => {
   const attempt = { client, session: "s", attempt: 1 }
   const execute = { copy: 2, r: 3, writesBack: true, witnesses: [[r1, "t"]], envelope: data } as const
-  pinCodec("request", LeaderlessRequest, [
+  pinRequests(LeaderlessRequest, [
     [{ _tag: "Probe", client, probe: 3, open: [2] }, "58000163030102"],
     [{ _tag: "Execute", ...attempt, ...execute }, "5801016301730102030101027231017402da7a"],
     [{ _tag: "Fence", ...attempt }, "58020163017301"],

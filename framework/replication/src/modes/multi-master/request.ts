@@ -13,10 +13,9 @@ import { WireFormatByte } from "../../wire/formats.ts"
 import { causalHistoryCodec } from "./causal-history.ts"
 
 // Requests from clients to multi-master replicas, and their replies. They travel over core NATS, so any of
-// them may be lost.
+// them may be lost. Each request begins with the client's id, where a signed group looks for the signer.
 
 const executeFields = {
-  client,
   replica,
   run: text,
   /**
@@ -35,14 +34,14 @@ export const ClientRequest = union(WireFormatByte.MultiMasterCall, {
    * replica process that may execute the batch. Any other recipient only reports whether it has a record of
    * the batch.
    */
-  Execute: executeFields,
+  Execute: { client, ...executeFields },
   /** Requests a `Here` reply from each replica that is ready to serve. */
   Locate: { client, requestId: varint },
   /**
    * An `Execute` of which the replica may have received a copy `ageMs` ago, or later. The replica can then tell whether
    * it may have forgotten the batch. Sent only to a process whose `run` ends with {@link RESEND_MARK}.
    */
-  Resend: { ageMs: varint, ...executeFields },
+  Resend: { client, ageMs: varint, ...executeFields },
 })
 
 /** Follows the incarnation id in the replies of a replica that reads `Resend`. */
