@@ -27,6 +27,7 @@ const SETTINGS = {
   actors: `${ODD}.js`,
   data: `/srv/${ODD}`,
   drainMs: 40_000,
+  memory: "768MiB",
   log: { servers: three("n") },
   replicas: three("r"),
   kubernetes: { image: "registry.example/bank:1", namespace: "no" },
@@ -115,6 +116,16 @@ describe("lockstep render", () => {
     expect(await own.run("render", "systemd")).toMatchObject({
       code: 2,
       stderr: expect.stringContaining(problem),
+    })
+  })
+
+  it("limits each replica to the manifest's memory", () => {
+    const bytes = 768 * 2 ** 20
+    expect(read(`deploy/${hostOf(0)}/lockstep-bank-replica-r0.service`)).toContain(`\nMemoryMax=${bytes}\n`)
+    expect(documents("compose/compose.yaml")[0].services["replica-r0"].mem_limit).toBe(bytes)
+    expect(container().resources).toMatchObject({
+      requests: { memory: "768Mi" },
+      limits: { memory: "768Mi" },
     })
   })
 
