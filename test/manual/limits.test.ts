@@ -2,7 +2,10 @@ import { runInNewContext } from "node:vm"
 import { expect, it } from "vitest"
 import { Source } from "../source.ts"
 
-/** The constants behind the figures of each row, in order, by the start of the row's first cell. A comma separates modules. */
+/**
+ * The constants behind the figures of each row, in order, by the start of the row's first cell. A comma
+ * separates modules.
+ */
 const CONSTANTS: Readonly<Record<string, string>> = {
   "an actor's key": "core/batch ACTOR_KEY_LENGTH_MAX",
   "a call's arguments": "replication/protocol/limits batchBytesMax",

@@ -22,7 +22,7 @@ const BUCKETS_PER_GROUP = 64
  */
 export class StateTree {
   readonly #buckets = Array<Bucket | undefined>(STATE_TREE_BUCKET_COUNT).fill(undefined)
-  readonly #digests = Array<Digest>(STATE_TREE_BUCKET_COUNT).fill(EMPTY)
+  readonly #digests = Array<Digest>(STATE_TREE_BUCKET_COUNT).fill(EMPTY_BUCKET)
   readonly #groups: Array<Digest> = [...EMPTY_GROUPS]
   /**
    * `#stale` holds the buckets whose rows have changed since they were last hashed. `#fresh` holds the
@@ -93,7 +93,7 @@ export class StateTree {
     let left = bucketsMax
     for (const index of this.#stale) {
       if (left-- <= 0) return false
-      this.#digests[index] = this.#buckets[index]?.digest() ?? EMPTY
+      this.#digests[index] = this.#buckets[index]?.digest() ?? EMPTY_BUCKET
       this.#stale.delete(index)
       this.#fresh.add(index)
     }
@@ -114,7 +114,7 @@ export class StateTree {
     this.refresh()
     const changed = [...this.#fresh]
     const digests = this.bucketDigests()
-    return new Map(changed.map((index) => [index, digests[index] ?? EMPTY]))
+    return new Map(changed.map((index) => [index, digests[index] ?? EMPTY_BUCKET]))
   }
 
   /** Returns the root digest over all rows. */
@@ -177,7 +177,7 @@ class Bucket {
   }
 
   digest(): Digest {
-    return this.#length === 0 ? EMPTY : digest(this.#records.subarray(0, this.#length))
+    return this.#length === 0 ? EMPTY_BUCKET : digest(this.#records.subarray(0, this.#length))
   }
 
   /** Leaves room for a quarter more rows. These records are what a replica keeps in memory for every row on disk. */
@@ -227,8 +227,9 @@ function groupDigest(buckets: ReadonlyArray<Digest>, group: number): Digest {
   return digest(buckets.slice(group * BUCKETS_PER_GROUP, (group + 1) * BUCKETS_PER_GROUP).join(""))
 }
 
-const EMPTY = digest("an empty bucket")
+/** The digest of a bucket without rows. */
+export const EMPTY_BUCKET: Digest = digest("an empty bucket")
 const EMPTY_GROUPS: ReadonlyArray<Digest> = Array.from(
   { length: STATE_TREE_BUCKET_COUNT / BUCKETS_PER_GROUP },
-  () => digest(EMPTY.repeat(BUCKETS_PER_GROUP)),
+  () => digest(EMPTY_BUCKET.repeat(BUCKETS_PER_GROUP)),
 )

@@ -1,4 +1,4 @@
-import { bucketDigest, type Digest, Malformed } from "@lockstep/core"
+import { bucketDigest, EMPTY_BUCKET, type Digest, Malformed } from "@lockstep/core"
 import type { Connection, LogRef } from "@lockstep/nats"
 import {
   type BucketRows,
@@ -25,8 +25,6 @@ export interface PartitionAccess {
   readonly log: LogRef
   readonly mode: ReplicationMode
 }
-
-const EMPTY_BUCKET = bucketDigest(new Map())
 
 /**
  * Downloads a partition's state, one bucket at a time, and verifies it against the checkpoints' digests. In a

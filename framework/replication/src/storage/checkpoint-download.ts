@@ -1,5 +1,6 @@
 import {
   bucketDigest,
+  EMPTY_BUCKET,
   STATE_TREE_BUCKET_COUNT,
   type Digest,
   Malformed,
@@ -137,5 +138,3 @@ export class CheckpointDownload {
     return [{ _tag: "Request", to: this.from, request: { _tag: "Pieces", seq: this.#seq, wanted } }]
   }
 }
-
-const EMPTY_BUCKET = bucketDigest(new Map())

@@ -1,6 +1,7 @@
 import { erasureReasonOf, isTombstone, OUTBOX_CLASS, parseActorRowId } from "@lockstep/actor"
 import {
   bucketDigest,
+  EMPTY_BUCKET,
   type Digest,
   invariant,
   type Partition,
@@ -221,4 +222,3 @@ function outboxKeyOf(id: string): string | undefined {
 }
 
 const OUTBOX_PREFIX = actorRowId(OUTBOX_CLASS.type, "")
-const EMPTY_BUCKET = bucketDigest(new Map())

@@ -1,5 +1,6 @@
 import {
   bucketDigest,
+  EMPTY_BUCKET,
   type Digest,
   Malformed,
   type ReplicaId,
@@ -30,7 +31,6 @@ const OVERHEAD_BYTES = 512
 /** A repair is repeated after this time. It doubles, up to the maximum, while the answers of peers do not help. */
 const RETRY_MS = 500
 const RETRY_MS_MAX = 60_000
-const EMPTY_BUCKET = bucketDigest(new Map())
 const FIRST_ATTEMPT = { atMs: 0, delayMs: RETRY_MS, isAnswered: false }
 
 /** The checkpoints on a replica's disk. Each method throws Malformed if the store is too damaged for it. */

@@ -1,4 +1,4 @@
-import { bucketDigest, STATE_TREE_BUCKET_COUNT, type Digest } from "@lockstep/core"
+import { EMPTY_BUCKET, STATE_TREE_BUCKET_COUNT, type Digest } from "@lockstep/core"
 import {
   type Checkpoint,
   type CheckpointChanges,
@@ -86,5 +86,3 @@ export class Checkpoints implements CheckpointReader, CheckpointTransferSource {
     return new Map([...(kept?.rows ?? [])].filter(([id]) => bucketOfRow(id) === index))
   }
 }
-
-const EMPTY_BUCKET = bucketDigest(new Map())

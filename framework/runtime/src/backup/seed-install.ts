@@ -3,6 +3,7 @@ import { join } from "node:path"
 import { setImmediate } from "node:timers/promises"
 import {
   bucketDigest,
+  EMPTY_BUCKET,
   type Digest,
   type Entry,
   initialRoster,
@@ -174,9 +175,8 @@ async function download(
   }
   invariant(seed !== undefined, "a seed must begin with its header")
   if (shareOfShortLoad * group.partitions > 1) await starting.beforeLongLoad()
-  const empty = bucketDigest(new Map())
   const root = rootDigestOf(
-    Array.from({ length: STATE_TREE_BUCKET_COUNT }, (_, index) => buckets.get(index) ?? empty),
+    Array.from({ length: STATE_TREE_BUCKET_COUNT }, (_, index) => buckets.get(index) ?? EMPTY_BUCKET),
   )
   return { seq: seed.position, header: seed.seal(root), buckets }
 }

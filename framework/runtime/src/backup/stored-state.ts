@@ -1,7 +1,7 @@
 import { existsSync, readdirSync } from "node:fs"
 import { type ActorClass, defineActors } from "@lockstep/actor"
 import {
-  bucketDigest,
+  EMPTY_BUCKET,
   GroupName,
   initialRoster,
   invariant,
@@ -175,14 +175,13 @@ function withChanges(
   base: number,
 ): (store: CheckpointStore) => CheckpointTransferSource {
   const changed = Map.groupBy(changes.rows, ([id]) => bucketOfRow(id))
-  const empty = bucketDigest(new Map())
   return (store) => ({
     manifest(seq) {
       if (seq !== changes.seq) return undefined
       const before = store.manifest(base)?.buckets
       const buckets = Array.from(
         { length: STATE_TREE_BUCKET_COUNT },
-        (_, index) => changes.buckets.get(index) ?? before?.[index] ?? empty,
+        (_, index) => changes.buckets.get(index) ?? before?.[index] ?? EMPTY_BUCKET,
       )
       return { header: changes.header, buckets }
     },

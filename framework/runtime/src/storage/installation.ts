@@ -1,10 +1,8 @@
 import type { DatabaseSync } from "node:sqlite"
-import { bucketDigest, type Digest } from "@lockstep/core"
+import { EMPTY_BUCKET, type Digest } from "@lockstep/core"
 
 /** A transaction of an installation ends after about this many bytes, which bounds the WAL. */
 const STEP_BYTES = 2 * 1024 * 1024
-
-const EMPTY_BUCKET = bucketDigest(new Map())
 
 /**
  * Makes the rows of a database those of its only checkpoint, which has been fetched from peers. Each bucket is moved out

@@ -1,5 +1,5 @@
 import zlib from "node:zlib"
-import { bucketDigest, type Digest, Malformed, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
+import { EMPTY_BUCKET, type Digest, Malformed, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
 import type { CheckpointTransferSource } from "@lockstep/replication"
 import { openSqlite } from "./sqlite.ts"
 import { PreparedStatements } from "./statements.ts"
@@ -72,5 +72,3 @@ export function verifiedHeaderRow({
 export function checksumOf({ seq, log, header }: HeaderRow): number {
   return zlib.crc32(header, zlib.crc32(`${seq} ${log}`))
 }
-
-const EMPTY_BUCKET = bucketDigest(new Map())

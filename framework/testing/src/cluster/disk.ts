@@ -1,5 +1,5 @@
 import { parseActorRowId } from "@lockstep/actor"
-import { bucketDigest, PAGE_TYPE, STATE_TREE_BUCKET_COUNT, type Digest } from "@lockstep/core"
+import { EMPTY_BUCKET, PAGE_TYPE, STATE_TREE_BUCKET_COUNT, type Digest } from "@lockstep/core"
 import {
   type Checkpoint,
   type CheckpointChanges,
@@ -435,7 +435,6 @@ const RECENT_READ_MS = 1000
 /** The runtime repeats a failed write after this time. */
 const RETRY_MS = 2000
 
-const EMPTY_BUCKET = bucketDigest(new Map())
 const EMPTY_BUCKETS: ReadonlyArray<Digest> = Array.from(
   { length: STATE_TREE_BUCKET_COUNT },
   () => EMPTY_BUCKET,

@@ -337,7 +337,10 @@ export class CheckpointTracker {
     return [...complete, ...this.#mark(isReplayed, this.#rowsPerStep)]
   }
 
-  /** Whether the replica needs a checkpoint to evict its actors, to free its disk, to end its probation, or to compare its state. */
+  /**
+   * Whether the replica needs a checkpoint to evict its actors, to free its disk, to end its probation, or to
+   * compare its state.
+   */
   get isNeededEarly(): boolean {
     if (this.#voter.probation === "open") return this.#probationTicks >= PROBATION_TICKS
     if (this.#changedPages >= DELETED_ROWS_MIN && this.#quietTicks >= QUIET_TICKS) return true

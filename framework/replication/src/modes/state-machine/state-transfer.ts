@@ -1,5 +1,6 @@
 import {
   bucketDigest,
+  EMPTY_BUCKET,
   STATE_TREE_BUCKET_COUNT,
   type Digest,
   digest,
@@ -321,4 +322,3 @@ export class StateTransfer {
 }
 
 const NOTHING = { asks: [] }
-const EMPTY_BUCKET = bucketDigest(new Map())

@@ -27,9 +27,15 @@ export interface OutboxRules {
   readonly keepsValues: boolean
   /** Whether messages wait for the end of a quarantine, and a run repeats a call after a passing refusal. If not, both fail. */
   readonly outlastsRefusals: boolean
-  /** Whether a chain of messages that returns to a handler waits for the next entry. If not, it runs up to `perEntry` hops. */
+  /**
+   * Whether a chain of messages that returns to a handler waits for the next entry. If not, it runs up to
+   * `perEntry` hops.
+   */
   readonly loopsYield: boolean
-  /** Whether timers, ended runs and the messages of one command follow `partitionBacklogBytes`. If not, only the runs have a limit. */
+  /**
+   * Whether timers, ended runs and the messages of one command follow `partitionBacklogBytes`. If not, only the
+   * runs have a limit.
+   */
   readonly boundsHeap: boolean
 }
 

@@ -1,5 +1,6 @@
 import {
   bucketDigest,
+  EMPTY_BUCKET,
   bucketOf,
   STATE_TREE_BUCKET_COUNT,
   type Digest,
@@ -59,8 +60,6 @@ class MemoryCheckpoints implements CheckpointTransferSource {
     return this.#checkpoints.get(seq)?.get(index) ?? new Map()
   }
 }
-
-const EMPTY_BUCKET = bucketDigest(new Map())
 
 function rowsOf(count: number, text: string): ReadonlyMap<string, Uint8Array> {
   return new Map(Array.from({ length: count }, (_, i) => [`actor\0T\0${i}`, Buffer.from(`${text} ${i}`)]))

@@ -1,5 +1,6 @@
 import {
   bucketDigest,
+  EMPTY_BUCKET,
   type CanonicalValue,
   ByteWriter,
   type Digest,
@@ -293,5 +294,3 @@ function isOdd(name: string): boolean {
 function latin1(text: string): Buffer {
   return Buffer.from(text, "latin1")
 }
-
-const EMPTY_BUCKET = bucketDigest(new Map())

@@ -80,7 +80,10 @@ export function maybeAddRollingRestart(world: StateMachineScenario, replicas: nu
   }
 }
 
-/** In half the worlds that have no liar, flips a bit in one voter's memory, shortly before the scenario's rollout or during it. */
+/**
+ * In half the worlds that have no liar, flips a bit in one voter's memory, shortly before the scenario's
+ * rollout or during it.
+ */
 export function withCorruptedVoter(scenario: StateMachineScenario): StateMachineScenario {
   const { rollout, liars, faultModel, faults, events, durationMs, seed } = scenario
   if (rollout === undefined || faultModel !== "byzantine" || liars.length > 0) return scenario
