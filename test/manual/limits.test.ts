@@ -24,6 +24,7 @@ const CONSTANTS: Readonly<Record<string, string>> = {
   "the pages that one call alters": "actor/actor-pages CALL_PAGES_MAX",
   "a whole table": "core/canonical/table PAGE_COUNT_MAX",
   "the calls of one transaction": "actor/transaction CALLS_MAX DEPTH_MAX",
+  "the ordinary fields of the actors that it changes": "actor/actor-class transactionBytesMax",
   "the values that it copies": "actor/transaction COPIED_VALUES_MAX",
   "an idempotency key": "actor/idempotency KEY_LENGTH_MAX",
   "the time for which it is kept": "actor/idempotency-cache DEFAULT_PERIOD_MS",

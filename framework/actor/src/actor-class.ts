@@ -45,6 +45,8 @@ export interface ActorDefinition {
   readonly form: ValueForm
   /** The size of all arguments and events that one command may send. They are in memory twice when it ends. */
   readonly sentBytesMax: number
+  /** The limit on the ordinary fields of all actors that one transaction changes. */
+  readonly transactionBytesMax: number
   /** Whether the idempotency keys that no longer fit into the actor's row move to its pages. If not, they are forgotten. */
   readonly archivesKeys: boolean
   /** Whether a full actor without `idempotencyPeriod` forgets its oldest idempotency keys. If not, it refuses new ones. */
@@ -64,6 +66,7 @@ export interface ActorDefinition {
 export const FIXED_OPTIONS = {
   semantics: SEMANTICS_VERSION,
   sentBytesMax: 64 * 1024 * 1024,
+  transactionBytesMax: 32 * 1024 * 1024,
   archivesKeys: true,
   evictsKeys: false,
   refusesPromises: true,

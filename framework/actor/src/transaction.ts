@@ -21,6 +21,7 @@ import {
   tagOf,
   Unsupported,
   writeRefusedOutcome,
+  sizeOfState,
 } from "@lockstep/core"
 import { type CallingMethod, isDeleting, type NestedCall, NO_ACTIONS } from "./action-context.ts"
 import { ActorPages, type PageRows, treesOf, WriteBudget } from "./actor-pages.ts"
@@ -40,6 +41,7 @@ import type { Action, ReceivedMessage } from "./messaging.ts"
 import type { CommandTraceHandle } from "./observer.ts"
 import { ResidentActor } from "./resident-actor.ts"
 import { type ActorDecodedFromRow, actorFromFields, encodedStateOf, hasState } from "./row.ts"
+import { actorRowId } from "./row-id.ts"
 import { LONE_PARTITION, type PartitionFacts, scopeProblemOf } from "./transaction-scope.ts"
 import { beneathUserCode, UserCodeFailure } from "./user-code.ts"
 
@@ -72,7 +74,12 @@ export interface Draft {
   readonly actor: object | undefined
   /** The actor before the transaction. Undefined if it did not exist. */
   readonly stored: ActorDecodedFromRow | undefined
+  /** The rough size of `actor`. */
+  readonly bytes: number
 }
+
+/** The state from which a call starts. */
+type DraftSource = Pick<Draft, "actor" | "stored">
 
 /** An admitted call of a method with the option `transaction`. */
 interface OutermostCall {
@@ -126,6 +133,8 @@ class Transaction {
   readonly #writes = new WriteBudget()
   #calls = 0
   #copiedValues = 0
+  /** The size of all drafts so far, including those that were replaced or forgotten. */
+  #draftBytes = 0
   /** The call whose method may call another actor now. */
   #running: Frame | undefined
   #failure: Failure | undefined
@@ -140,7 +149,7 @@ class Transaction {
   run(writer: ByteWriter, target: ResolvedMethod, key: string, actor: object, args: Array<unknown>): boolean {
     const [{ invoker }, position, start] = [this.#host, this.#position, writer.length]
     const frame = { target, key, caller: undefined, depth: 0, invoker }
-    const draft = { target, key, actor, stored: undefined }
+    const draft = { actor, stored: undefined }
     ownWork.isInTransaction = true
     try {
       this.actions = this.#invoke(writer, frame, draft, args, { ...position })
@@ -178,7 +187,7 @@ class Transaction {
   #invoke(
     writer: ByteWriter,
     frame: Frame,
-    from: Draft,
+    from: DraftSource,
     args: Array<unknown>,
     position: Omit<CommandPosition, "transaction"> & { transaction?: CallingMethod | undefined },
   ): ReadonlyArray<Action> {
@@ -220,8 +229,28 @@ class Transaction {
     if (lacksRoom !== undefined) return refuse(lacksRoom)
     const actor = isDeleting(actions) ? undefined : dataOf(target, copy, pages)
     if (actor instanceof Unsupported) return refuse(new Refusal("StateUnsupported", undoneDetailOf(actor)))
-    this.drafts.push({ target, key, actor, stored: from.stored })
+    const bytes = actor === undefined ? 0 : sizeOfState(actor, definition.values)
+    const draft = { target, key, actor, stored: from.stored, bytes }
+    if (!this.#hasRoomFor(draft))
+      return refuse(
+        new Refusal(
+          "InvalidArgument",
+          `the actors that one transaction changes may have ${definition.transactionBytesMax} bytes of ordinary fields in all. Keep large data in a Table, or divide the work`,
+        ),
+      )
+    this.drafts.push(draft)
     return actions
+  }
+
+  /** Counts a draft, and returns whether all changed actors fit the limit. An actor counts with its last draft. */
+  #hasRoomFor({ target, key, bytes }: Draft): boolean {
+    const { transactionBytesMax } = target.definition
+    if ((this.#draftBytes += bytes) <= transactionBytesMax) return true
+    const sizes = new Map(
+      this.drafts.map((one) => [actorRowId(one.target.definition.type, one.key), one.bytes]),
+    )
+    sizes.set(actorRowId(target.definition.type, key), bytes)
+    return sizes.values().reduce((sum, size) => sum + size) <= transactionBytesMax
   }
 
   #copy({ definition }: ResolvedMethod, actor: object): object | Refusal {
@@ -356,11 +385,11 @@ class Transaction {
     return NO_ACTIONS
   }
 
-  #latestOf(target: ResolvedMethod, key: string, position: CommandPosition): Draft {
+  #latestOf(target: ResolvedMethod, key: string, position: CommandPosition): DraftSource {
     const draft = this.drafts.findLast((one) => isOf(one, target, key))
     if (draft !== undefined) return draft
     const stored = this.#host.peek(target, key, position)
-    return { target, key, actor: stored?.actor, stored }
+    return { actor: stored?.actor, stored }
   }
 }
 

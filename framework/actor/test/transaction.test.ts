@@ -416,6 +416,19 @@ describe.each(["guarded", "checked"] as const)("a transaction with determinism: 
     expect([reading(99), reading(100)]).toEqual([returned(99), refused("InvalidArgument", "in a Table")])
   })
 
+  it("changes actors of at most 32 MiB, however often it calls each", () => {
+    const { run } = bank()
+    const fill = script((self) => void Object.assign(self, { text: "x".repeat(2 ** 20) }))
+    const filling = (calls: number, actors: number) =>
+      run((_, context) => {
+        for (let i = 0; i < calls; i++) context.call(Account, `n${i % actors}`).runAlone(fill)
+      })
+    expect([filling(32, 32), filling(40, 31)]).toEqual([
+      refused("InvalidArgument", "33554432 bytes"),
+      returned(undefined),
+    ])
+  })
+
   it("shares the limit of written bytes among its calls", () => {
     const { run } = bank()
     const fill = script((self) => {

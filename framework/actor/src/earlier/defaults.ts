@@ -19,6 +19,7 @@ const EARLIER_DEFAULTS: ReadonlyArray<{
       evictsKeys: true,
       isCreatedByRunsAndKeys: true,
       refusesPromises: false,
+      transactionBytesMax: Infinity,
       siteRules: { guardsTemporal: true, comparesErrorCodes: true, checksRangeLimit: false },
     },
   },

@@ -78,6 +78,14 @@ export function checkLargeState(
   }
 }
 
+/** Returns the rough size of a state that holds only data. */
+export function sizeOfState(actor: object, values: ValueClasses): number {
+  const marks: LargeFieldMarks = { largeFields: undefined, stateBytes: 0 }
+  checkState(actor, values, marks)
+  if (marks.largeFields !== undefined) checkLargeState(actor, values, marks)
+  return marks.stateBytes
+}
+
 function raiseSize(marks: LargeFieldMarks, bytes: number): undefined {
   if (bytes > marks.stateBytes) marks.stateBytes = bytes
 }
