@@ -136,4 +136,5 @@ function collectGarbage(): void {
   if (collector === undefined) setFlagsFromString("--expose-gc")
   collector ??= runInNewContext("gc") as () => void // the flag adds this function to new contexts
   collector()
+  collector() // V8 frees buffers in the background, and the next collection waits for that
 }
