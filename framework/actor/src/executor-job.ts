@@ -22,6 +22,8 @@ import { CALLS_PER_HEAP_CHECK } from "./working-set.ts"
  * record, which must fit into the peers' memory, and reach them before any timeout.
  */
 const BATCH_ROW_BYTES_MAX = 4 * 1024 * 1024
+/** The heap is checked after each actor whose row has this size, because its objects can take ten times as much. */
+const LARGE_ROW_BYTES_MIN = 64 * 1024
 /** The approximate size of a message's row beyond its arguments. */
 const MESSAGE_ROW_OVERHEAD_BYTES = 128
 
@@ -202,7 +204,12 @@ export class Job {
 
   /** Whether the batch must end before this command, because its actors would fill the heap. */
   #isCrowdedAt(index: number): boolean {
-    return index > 0 && index % CALLS_PER_HEAP_CHECK === 0 && this.parts.options.isHeapCrowded?.() === true
+    if (index === 0) return false
+    const { actors, commands } = this.execution
+    const followsLargeActor =
+      (actors[commands[index - 1]?.actor ?? 0]?.row?.length ?? 0) >= LARGE_ROW_BYTES_MIN
+    const isChecked = followsLargeActor || index % CALLS_PER_HEAP_CHECK === 0
+    return isChecked && this.parts.options.isHeapCrowded?.() === true
   }
 
   /** Finishes an actor once, if all its commands precede `end`. If its changes are discarded, refuses all its calls. */

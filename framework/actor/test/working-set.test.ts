@@ -56,6 +56,11 @@ describe("while the heap is crowded", () => {
     expect(await runBatch("add", { isHeapCrowded: () => true })).toEqual({ rows: 16, postponed: 84 })
     expect(constructed).toBe(16)
   })
+
+  it("an executor loads only one large actor", async () => {
+    const [row] = (await execute("grow", {}, {})).rows
+    expect(await runBatch("add", { isHeapCrowded: () => true }, { row })).toEqual({ rows: 1, postponed: 99 })
+  })
 })
 
 it("an executor postpones the rest of a batch whose rows have grown large", async () => {

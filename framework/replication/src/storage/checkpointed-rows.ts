@@ -56,6 +56,10 @@ const CHECKPOINT_EVERY = 1000
 /** Moving this many stored rows to the cache takes a few milliseconds. */
 const RELEASED_ROWS_PER_STEP = 2048
 
+/** While memory is low, only this share of `unwrittenBytesMax` may wait for the disk, but at least this many bytes. */
+const LOW_MEMORY_SHARE = 1 / 4
+const LOW_MEMORY_BYTES_MIN = 4 * 1024 * 1024
+
 /**
  * How far a checkpoint reaches. `position` is the last record of the replica's local journal that the
  * checkpoint includes. `log` is the corresponding position in the group's shared log.
@@ -79,7 +83,6 @@ export class CheckpointedRows {
   wantsCheckpoint = false
   readonly #options: ReplicaOptions
   readonly #every: number
-  readonly #unwrittenBytesMax: number
   #tree = new StateTree()
   readonly #rows = new DirtyRows()
   readonly #tombstones = new TombstoneIndex()
@@ -134,7 +137,6 @@ export class CheckpointedRows {
   constructor(options: ReplicaOptions) {
     this.#options = options
     this.#every = options.checkpointEveryBatches ?? CHECKPOINT_EVERY
-    this.#unwrittenBytesMax = options.unwrittenBytesMax ?? Number.POSITIVE_INFINITY
     this.#cache = new ApproximateLruCache(
       options.actorBytesMax ?? RESIDENT_ACTOR_BYTES_MAX,
       bytesInMemory,
@@ -464,6 +466,13 @@ export class CheckpointedRows {
       this.#bytes / Math.min(checkpointEveryBytes, this.#unwrittenBytesMax),
       this.#logBytes / checkpointEveryBytes,
     )
+  }
+
+  /** The changes take several times their size: as rows, as records, and until the checkpoint after next. */
+  get #unwrittenBytesMax(): number {
+    const { unwrittenBytesMax: bytes = Number.POSITIVE_INFINITY } = this.#options
+    if (bytes <= LOW_MEMORY_BYTES_MIN || this.#headroom === Infinity) return bytes
+    return Math.max(LOW_MEMORY_BYTES_MIN, bytes * LOW_MEMORY_SHARE)
   }
 
   get #headroom(): number {

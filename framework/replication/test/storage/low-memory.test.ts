@@ -1,6 +1,7 @@
 import { ReplicaId } from "@lockstep/core"
 import { primaryBackup, STATE_MACHINE_ENTRIES, stateMachine } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
+import { CheckpointedRows } from "../../src/storage/checkpointed-rows.ts"
 import { Cluster } from "../harness/cluster.ts"
 
 const voted = stateMachine({ faults: 1, faultModel: "byzantine" })
@@ -71,4 +72,24 @@ describe("a replica that receives rows, and is short of memory", () => {
     const haveOne = group.names.filter((name) => group.node(name).disk.checkpoints.newest !== undefined)
     expect(haveOne).toEqual([R0])
   })
+
+  it.each([
+    { headroom: Infinity, dueAtMib: 32 },
+    { headroom: 1000, dueAtMib: 8 },
+  ])(
+    "takes one after $dueAtMib MiB of changes with a headroom of $headroom actors",
+    ({ headroom, dueAtMib }) => {
+      const rows = new CheckpointedRows({
+        ...new Cluster(voted).membership,
+        replica: R0,
+        definitions: new Map(),
+        determinism: "guarded",
+        shelf: { read: () => undefined, rows: () => [] },
+        unwrittenBytesMax: 32 * 2 ** 20,
+        actorHeadroom: () => headroom,
+      })
+      const isDueAfter = (bytes: number) => (rows.committed(1, bytes), rows.isDue({ position: 1, log: 0 }))
+      expect([isDueAfter(dueAtMib * 2 ** 20 - 1), isDueAfter(1)]).toEqual([false, true])
+    },
+  )
 })

@@ -16,7 +16,8 @@ export const PRIMARY_BUSY: BatchRefusal = {
 }
 export const REFUSAL_DEADLINE_EXPIRED_IN_QUEUE: BatchRefusal = {
   reason: "Overloaded",
-  detail: "The call's deadline passed while the call was queued behind other calls on the same actor",
+  detail:
+    "The call's deadline passed while the call was queued behind other calls on the same actor, or in the same batch",
 }
 export const REFUSAL_NOT_STARTED_BY_DEADLINE: BatchRefusal = {
   reason: "Overloaded",
