@@ -17,6 +17,8 @@ pin({ mode: "state-machine" }, [
 
 pin({ mode: "state-machine", tables: true }, [
   [100_366, "a replica that resets just before an upgrade leaves probation, so that the upgrade can finish"],
+  [117_100_387, "expects no repair of an outdated checkpoint while its replica waits for its build"],
+  [117_100_759, "leaves no page damaged whose only other copy is a liar's"],
 ])
 
 pin({ mode: "new-builds" }, [

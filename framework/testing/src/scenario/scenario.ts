@@ -84,6 +84,8 @@ export interface Scenario {
   readonly hasTables?: boolean
   /** The times at which a bit flips in a stored row that no call reads. They come on top of the tolerated faults. */
   readonly coldDamageAtMs?: ReadonlyArray<number>
+  /** The replicas that may lie, by index. Only a state machine has any. */
+  readonly liars?: ReadonlyArray<{ readonly replica: number }>
   /** If true, the accounts of a group that splits run transactions. */
   readonly hasTransactions?: boolean
   /** Default: the only partition of the group `simulated`. */

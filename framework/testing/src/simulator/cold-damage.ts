@@ -19,11 +19,12 @@ export function scheduleColdDamage(world: World): void {
     })
 }
 
-/** No protocol survives damage to the last copy, so the damage stays only while another replica serves. */
+/** No protocol survives damage to the last copy, so the damage stays only while another correct replica serves. */
 function withdrawIfLastCopy(world: World, disk: SimulatedDisk): void {
-  const { replicas, disks, schedule } = world
+  const { replicas, disks, schedule, scenario } = world
   if (!disk.hasColdDamage) return
-  if (replicas.some((one, index) => disks[index] !== disk && isServing(one)))
+  const liars = scenario.liars?.map(({ replica }) => replica) ?? []
+  if (replicas.some((one, index) => disks[index] !== disk && !liars.includes(index) && isServing(one)))
     return schedule.after(WITHDRAWAL_MS, "a cold page stays rotten", () => withdrawIfLastCopy(world, disk))
   disk.undoColdDamage()
   world.count("page: damage to the last copy withdrawn")
@@ -40,7 +41,9 @@ export function findUnrepairedDamage({ replicas, disks, faults, scenario }: Worl
   })
 }
 
+/** A replica that waits for its build keeps an outdated checkpoint, whose rows no peer may have any longer. */
 function isServing({ isUp, protocol }: SimulatedReplica): boolean {
   const status = isUp ? protocol?.status : undefined
-  return status?.caughtUp === true && status.halted === undefined && status.role !== "unlisted"
+  if (status?.caughtUp !== true || status.role === "unlisted") return false
+  return status.halted === undefined && status.waits === undefined
 }
