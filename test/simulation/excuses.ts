@@ -9,6 +9,7 @@ const WITH_LOG: Ceilings = {
   "error: the roster changes": 4,
   "error: lost messages": 4,
   "error: the session table is full": 8,
+  "error: a slow writer of checkpoints": 1,
   "few calls complete during the faults": 4,
   "unchecked: progress, with more clients than sessions": 7,
 }

@@ -21,6 +21,10 @@ pin({ mode: "state-machine", tables: true }, [
   [117_100_759, "leaves no page damaged whose only other copy is a liar's"],
 ])
 
+pin({ mode: "primary-backup", tables: true }, [
+  [117_201_567, "a primary that can send but not receive lets its lease expire"],
+])
+
 pin({ mode: "new-builds" }, [
   [72_000_021, "a rebuilt voter leaves probation although a rollout leaves it only one peer"],
   [72_000_040, "two voters that disagree during a rollout execute the entries again"],

@@ -104,6 +104,11 @@ export class SimulatedReplica {
     return this.#protocol
   }
 
+  /** Whether the injected delay of its checkpoints makes the replica wait. */
+  get isWriterBehind(): boolean {
+    return this.isUp && this.#writer?.isBehind === true
+  }
+
   get isUp(): boolean {
     return this.#protocol !== undefined && !this.#process.isPaused && this.failure === undefined
   }

@@ -46,10 +46,20 @@ export class SlowWriter {
     })
   }
 
+  /** Whether so many changes are delayed that the replica must wait. */
+  get isBehind(): boolean {
+    const [oldest] = this.#queue
+    const sinceBytes = this.#journalBytes - (oldest?.journalBytes ?? this.#journalBytes)
+    return (this.#journalBytes > 0 ? sinceBytes : this.#queuedBytes) >= this.#bytesMax
+  }
+
+  get #queuedBytes(): number {
+    return this.#queue.values().reduce((sum, one) => sum + one.bytes, 0)
+  }
+
   /** Checks a step of a replica without a journal, which has executed entries. */
   checkExecution(): void {
-    const bytes = this.#queue.values().reduce((sum, one) => sum + one.bytes, 0)
-    invariant(bytes < this.#bytesMax, "a replica executes no entry while its checkpoint's writer is behind")
+    invariant(this.#queuedBytes < this.#bytesMax, "a replica executes no entry while its checkpoint's writer is behind")
   }
 
   /** Checks an output of a primary. Its committed and its uncommitted records may each reach the limit. */

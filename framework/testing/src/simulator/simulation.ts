@@ -214,7 +214,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
         ...(checkpointEveryBatches > 0 && {
           checkpointEveryBatches,
           checkpointEveryBytes: new Random(`bytes ${seed}`).pick(CHECKPOINT_BYTES),
-          ...(hasSlowWriters(scenario) && { unwrittenBytesMax: 400, changedBytesMin: 300 }),
+          ...(hasSlowWriters(scenario) && { unwrittenBytesMax: 400, changedBytesMin: 1000 }),
           replayBytesMin: new Random(`shortcut ${seed}`).chance(0.4) ? 0 : undefined,
           checkpointRows: new Random(`rows ${seed}/${index}`).pick([1, 3, EFFECTIVELY_UNLIMITED]),
         }),

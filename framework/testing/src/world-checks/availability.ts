@@ -20,6 +20,7 @@ const CAUSES = [
   "slow command",
   "lost messages",
   "the session table is full",
+  "a slow writer of checkpoints",
 ] as const
 
 export type OutageCause = (typeof CAUSES)[number]
@@ -135,6 +136,7 @@ export class AvailabilityChecker {
     // clients wait for twice the delay that they have last measured
     if (log.isBusy) this.outages.begin("the log is slow", SAMPLE_MS + 3 * log.queueMs)
     if (operator.stated.epoch !== operator.copy.epoch) note("the roster changes")
+    if (replicas.some(({ isWriterBehind }) => isWriterBehind)) note("a slow writer of checkpoints")
     const ofReplicas = active.filter(({ kind }) => !LOG_AND_CLIENT_FAULTS.some((other) => other === kind))
     const health = replicas.map(({ replica, isUp, protocol }, index) => ({
       name: replica,
