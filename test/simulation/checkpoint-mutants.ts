@@ -207,7 +207,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     name: "execution-outruns-the-writer",
     bug: "a replica executes entries however many checkpoints wait for its disk",
     file: REPLICA,
-    find: "this.#persists.unwrittenBytes >= (this.#options.unwrittenBytesMax ?? Infinity)",
+    find: "unwrittenBytes >= unwrittenBytesMaxNow(this.#options)",
     replace: "false",
     seed: 16,
     seedsMax: 500,

@@ -122,6 +122,7 @@ describe("lockstep render", () => {
   it("limits each replica to the manifest's memory", () => {
     const bytes = 768 * 2 ** 20
     expect(read(`deploy/${hostOf(0)}/lockstep-bank-replica-r0.service`)).toContain(`\nMemoryMax=${bytes}\n`)
+    expect(container().env).toContainEqual({ name: "MALLOC_MMAP_THRESHOLD_", value: "131072" })
     expect(documents("compose/compose.yaml")[0].services["replica-r0"].mem_limit).toBe(bytes)
     expect(container().resources).toMatchObject({
       requests: { memory: "768Mi" },

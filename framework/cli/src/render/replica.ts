@@ -44,6 +44,8 @@ export function replicaEnvironment(
     LOCKSTEP_MODULE: own.module,
     LOCKSTEP_DATA_DIR: own.data,
     ...loginEnvironmentOf(loginOf(manifest, `replica-${own.name}`, own)),
+    // glibc would otherwise keep the memory of large buffers that were freed, and the limit counts that.
+    ...(manifest.memory !== undefined && { MALLOC_MMAP_THRESHOLD_: "131072" }),
     LOCKSTEP_DRAIN_MS: String(drainMs),
     ...(watchdogCpuMsMax !== undefined && { LOCKSTEP_WATCHDOG_CPU_MS_MAX: String(watchdogCpuMsMax) }),
     LOCKSTEP_STANDBY: "true", // the replica may start before it is in the roster, and votes once it is added

@@ -39,6 +39,20 @@ export const WRITER_WAIT_REASON =
 /** Default memory budget, in bytes, for keeping actors in memory that could be reloaded from disk. */
 export const RESIDENT_ACTOR_BYTES_MAX = 256 * 1024 * 1024
 
+/** While memory is low, only this share of `unwrittenBytesMax` may wait for the disk, but at least this many bytes. */
+const LOW_MEMORY_SHARE = 1 / 4
+const LOW_MEMORY_BYTES_MIN = 4 * 1024 * 1024
+
+/** Returns the size of the unwritten changes at which execution waits. They take several times that in memory. */
+export function unwrittenBytesMaxNow(options: {
+  readonly unwrittenBytesMax?: number
+  readonly actorHeadroom?: () => number
+}): number {
+  const { unwrittenBytesMax: bytes = Infinity, actorHeadroom } = options
+  if (bytes <= LOW_MEMORY_BYTES_MIN || (actorHeadroom?.() ?? Infinity) === Infinity) return bytes
+  return Math.max(LOW_MEMORY_BYTES_MIN, bytes * LOW_MEMORY_SHARE)
+}
+
 /** A complete stored checkpoint: its header, and its rows by id, in any order. */
 export interface Checkpoint {
   readonly header: Uint8Array

@@ -30,6 +30,7 @@ import {
   ROW_OVERHEAD_BYTES,
   WRITER_WAIT_MS_MAX,
   WRITER_WAIT_REASON,
+  unwrittenBytesMaxNow,
 } from "../protocol/checkpoint.ts"
 import type { ReplicaOptions } from "../protocol/mode.ts"
 import { SPLIT_ROW_ID } from "../split/state.ts"
@@ -55,10 +56,6 @@ const WRITER_WAIT_TICKS_MAX = WRITER_WAIT_MS_MAX / 50
 const CHECKPOINT_EVERY = 1000
 /** Moving this many stored rows to the cache takes a few milliseconds. */
 const RELEASED_ROWS_PER_STEP = 2048
-
-/** While memory is low, only this share of `unwrittenBytesMax` may wait for the disk, but at least this many bytes. */
-const LOW_MEMORY_SHARE = 1 / 4
-const LOW_MEMORY_BYTES_MIN = 4 * 1024 * 1024
 
 /**
  * How far a checkpoint reaches. `position` is the last record of the replica's local journal that the
@@ -168,7 +165,7 @@ export class CheckpointedRows {
    */
   get isWriterBehind(): boolean {
     const [oldest] = this.#unpersisted
-    return oldest !== undefined && this.#totalBytes - oldest.totalBytes >= this.#unwrittenBytesMax
+    return oldest !== undefined && this.#totalBytes - oldest.totalBytes >= unwrittenBytesMaxNow(this.#options)
   }
 
   /** The reason for the operator, once the writer has been behind for longer than a working disk needs. */
@@ -463,16 +460,9 @@ export class CheckpointedRows {
     return Math.max(
       (position - this.#taken.position) / this.#every,
       this.#commands / COMMANDS_BETWEEN_CHECKPOINTS_MAX,
-      this.#bytes / Math.min(checkpointEveryBytes, this.#unwrittenBytesMax),
+      this.#bytes / Math.min(checkpointEveryBytes, unwrittenBytesMaxNow(this.#options)),
       this.#logBytes / checkpointEveryBytes,
     )
-  }
-
-  /** The changes take several times their size: as rows, as records, and until the checkpoint after next. */
-  get #unwrittenBytesMax(): number {
-    const { unwrittenBytesMax: bytes = Number.POSITIVE_INFINITY } = this.#options
-    if (bytes <= LOW_MEMORY_BYTES_MIN || this.#headroom === Infinity) return bytes
-    return Math.max(LOW_MEMORY_BYTES_MIN, bytes * LOW_MEMORY_SHARE)
   }
 
   get #headroom(): number {

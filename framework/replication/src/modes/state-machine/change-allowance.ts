@@ -61,8 +61,9 @@ export class ChangeAllowance {
   takeStatement(): Uint8Array | undefined {
     if (this.#own !== "due" || this.#retryTicks > 0 || !this.#voter.mayVote) return undefined
     this.#retryTicks = STATEMENT_RETRY_TICKS
-    const { replica, actorBytesMax = RESIDENT_ACTOR_BYTES_MAX } = this.#options
-    const bytes = Math.floor(Math.min(actorBytesMax, Number.MAX_SAFE_INTEGER))
+    const { replica, actorBytesMax = RESIDENT_ACTOR_BYTES_MAX, actorHeadroom } = this.#options
+    const isLowOnMemory = (actorHeadroom?.() ?? Infinity) < Infinity
+    const bytes = isLowOnMemory ? 0 : Math.floor(Math.min(actorBytesMax, Number.MAX_SAFE_INTEGER))
     return STATE_MACHINE_ENTRIES.encode("ChangeAllowance", { replica, bytes })
   }
 }

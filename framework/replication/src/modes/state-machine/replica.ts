@@ -10,7 +10,7 @@ import {
   unlessMalformed,
   invariant,
 } from "@lockstep/core"
-import type { CheckpointChanges } from "../../protocol/checkpoint.ts"
+import { type CheckpointChanges, unwrittenBytesMaxNow } from "../../protocol/checkpoint.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
 import type { LogConnectedInput } from "../../protocol/log.ts"
 import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
@@ -457,7 +457,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   get #isWriterBehind(): boolean {
-    return this.#persists.unwrittenBytes >= (this.#options.unwrittenBytesMax ?? Infinity)
+    const { unwrittenBytes } = this.#persists
+    return unwrittenBytes > 0 && unwrittenBytes >= unwrittenBytesMaxNow(this.#options)
   }
 
   #reportUncaught(outputs: Array<ReplicaOutput>): void {

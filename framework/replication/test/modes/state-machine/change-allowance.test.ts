@@ -120,6 +120,14 @@ describe("the actors that a state machine changes between two checkpoints", () =
     expect(checkpointsOf(group)).toBe(checkpoints)
   })
 
+  it("take only 16 MiB while a voter's memory is low", () => {
+    const group = startGroup(100, 100, 100)
+    group.node(R1).options = { actorBytesMax: 100 * MIB, actorHeadroom: () => 1000 }
+    group.restart(R1)
+    callAll(group, 35, "in turn", "write", MIB)
+    expect(checkpointsOf(group)).toBe(2)
+  })
+
   it("take no more because a caller or a standby says so", () => {
     const group = startGroup()
     const statementOf = (replica: ReplicaId) =>
