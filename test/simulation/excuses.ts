@@ -49,6 +49,8 @@ const PRIMARY_BACKUP: Ceilings = {
   "unchecked: linearizability, after an unclean election": 1,
 }
 
+/** Three of the first 15 worlds lose a tenth of all messages, and have deadlines of two seconds. */
+const FEW_LOSSY_WORLDS: Ceilings = { "error: lost messages": 20 }
 const MOVES: Ceilings = { "no zone can replace a dead one": 10 }
 const SPLITS: Ceilings = { "unchecked: idempotency keys, after a day": 30 }
 const ODD_DATA: Ceilings = { "unchecked: linearizability, with idempotency keys": 100 }
@@ -153,6 +155,7 @@ export function excessiveExcuses({ totals }: Done, { limits, count }: Job): Read
     ...(limits.stuckCalls === true && STUCK_CALLS_BY_MODE[limits.mode ?? ""]),
     ...(limits.rateLimited === true && RATE_LIMITED),
     ...(limits.tables === true && limits.mode === "primary-backup" && DAMAGED_PAGES),
+    ...(limits.tables === true && limits.mode === "new-builds" && FEW_LOSSY_WORLDS),
     ...(limits.workload?.startsWith("odd-data") === true && ODD_DATA),
   }
   return Object.entries(totals.excusedRuns)
