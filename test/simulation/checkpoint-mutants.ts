@@ -74,7 +74,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: ACTORS,
     find: 'resident.change !== "none"',
     replace: 'resident.change === "touched"',
-    seed: 159,
+    seed: 261,
     seedsMax: 500,
   },
   {

@@ -71,7 +71,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     file: "replication/src/modes/multi-master/peer-tracker.ts",
     find: "stable.meet(peer.known)",
     replace: "stable.copy()",
-    seed: 173,
+    seed: 186,
     seedsMax: 1000,
     mode: "multi-master",
   },

@@ -32,7 +32,7 @@ export const PLACEMENT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "isListed || roster.epoch <= recordedEpoch",
     replace: "isListed",
     mode: "moves",
-    seed: 5,
+    seed: 20,
     seedsMax: 100,
   },
   {

@@ -110,7 +110,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     file: BACKUP,
     find: "    if (this.#hasPromised) return undefined\n",
     replace: "",
-    seed: 555,
+    seed: 640,
     seedsMax: 1500,
     mode: "primary-backup",
   },

@@ -47,7 +47,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "inSync.length >= copies &&",
     replace: "",
     mode,
-    seed: 50,
+    seed: 89,
     seedsMax: 1000,
   },
   {
@@ -97,7 +97,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: " || ownership.storesForeignActors",
     replace: "",
     mode,
-    seed: 4,
+    seed: 11,
     seedsMax: 1000,
   },
   {
@@ -117,7 +117,7 @@ export const PRIMARY_SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: " || this.#hasInheritedHeld",
     replace: "",
     mode,
-    seed: 78,
+    seed: 118,
     seedsMax: 1000,
   },
   {

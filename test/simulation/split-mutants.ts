@@ -108,7 +108,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "counts.get(text) === quorum",
     replace: "counts.get(text) === 1",
     mode: "splits",
-    seed: 9,
+    seed: 12,
     seedsMax: 500,
   },
   {
@@ -139,7 +139,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "if (unsettled !== undefined) return unsettled",
     replace: "if (unsettled !== undefined && wanted <= first.partitions) return unsettled",
     mode: "splits",
-    seed: 5,
+    seed: 10,
     seedsMax: 500,
   },
   {
@@ -189,7 +189,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "Delivery) => message)",
     replace: "Delivery) => senderOf(message))",
     mode: "splits",
-    seed: 22,
+    seed: 29,
     seedsMax: 500,
   },
   {
@@ -239,7 +239,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "child * 2 ** 40",
     replace: "child + 1",
     mode: "splits",
-    seed: 10,
+    seed: 23,
     seedsMax: 500,
   },
   {
@@ -249,7 +249,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "if (delivery.timer === 0 || partitionOf(",
     replace: "if (delivery.timer >= 0 || partitionOf(",
     mode: "splits",
-    seed: 22,
+    seed: 36,
     seedsMax: 500,
   },
   {
@@ -279,7 +279,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "this.#state.events.pinned = division?.handover.events ?? []",
     replace: "",
     mode: "splits",
-    seed: 26,
+    seed: 49,
     seedsMax: 500,
   },
   {
@@ -341,7 +341,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     replace:
       '    this.#prunedRows = rows\n    if (command._tag === "Split") this.sessions.dropResults(() => true)\n',
     mode: "splits",
-    seed: 91,
+    seed: 123,
     seedsMax: 500,
   },
   {
@@ -371,7 +371,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "next === undefined || this.#known.hasSplit !== true",
     replace: "true",
     mode: "splits",
-    seed: 7,
+    seed: 31,
     seedsMax: 500,
   },
   {
@@ -381,7 +381,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: " || !(partitions > 0 && partitions % partitioning.partitions === 0)",
     replace: "",
     mode: "splits",
-    seed: 31,
+    seed: 93,
     seedsMax: 500,
   },
   {

@@ -65,7 +65,7 @@ export const VALUE_MUTANTS: ReadonlyArray<Mutant> = [
     find: "if (!this.#isCommitted) this.log.save(target, entry)",
     replace: "",
     ...IN_WORLDS,
-    seed: 5,
+    seed: 29,
   },
   {
     name: "digest-of-wire-form",

@@ -11,7 +11,7 @@ export const WATCH_MUTANTS: ReadonlyArray<Mutant> = [
     file: `${EVENTS}key-subscriber.ts`,
     find: "agreedOf(copies, quorum,",
     replace: "agreedOf(copies, Math.max(1, quorum - 1),",
-    seed: 12,
+    seed: 14,
     seedsMax: 600,
     mode,
   },
