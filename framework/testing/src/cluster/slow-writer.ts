@@ -37,7 +37,7 @@ export class SlowWriter {
   delay({ rows }: CheckpointChanges, write: () => void): void {
     const bytes = rows.values().reduce((sum, row) => sum + (row?.length ?? 0), 0)
     const [queued, { nowMs }] = [{ bytes, journalBytes: this.#journalBytes }, this.#schedule]
-    this.#queue.add(queued)
+    if (rows.size > 0) this.#queue.add(queued) // a repeated checkpoint has no rows, and holds no memory
     const meanMs = WRITE_MS_MEAN[this.#journalBytes > 0 ? "withJournal" : "without"]
     this.#freeAtMs = Math.max(this.#freeAtMs, nowMs) + this.#random.exponential(meanMs)
     this.#schedule.after(this.#freeAtMs - nowMs, "a slow writer goes on", () => {
