@@ -58,7 +58,7 @@ export const SPLIT_MUTANTS: ReadonlyArray<Mutant> = [
     find: "attempt < last || (attempt === last && held === undefined)",
     replace: "attempt <= last && held === undefined",
     mode: "splits",
-    seed: 31,
+    seed: 281,
     seedsMax: 500,
   },
   {
