@@ -135,6 +135,26 @@ it("a store shrinks after a peer has stopped reading its old checkpoint", { time
   await expect.poll(() => bytesIn(folder), { timeout: 15_000 }).toBeLessThan(2 * MIB)
 })
 
+it(
+  "a store shrinks if a checkpoint is released while it is already shrinking",
+  { timeout: 120_000 },
+  async () => {
+    const { folder, persister } = open(OLD)
+    const half = new Map(OLD.entries().take(500))
+    for (const [index, changes] of [checkpointOf(2, half, OLD), checkpointOf(3, new Map(), half)].entries()) {
+      persister.persist(changes)
+      await expect.poll(() => persister.headers.length, soon).toBe(index + 2)
+    }
+    const shrinking = vi.spyOn(CheckpointStore.prototype, "shrinking").mockImplementationOnce(function* () {
+      persister.release(3)
+      for (const untilMs = performance.now() + 4000; performance.now() < untilMs;) yield
+    })
+    onTestFinished(() => shrinking.mockRestore())
+    persister.release(2)
+    await expect.poll(() => bytesIn(folder), { timeout: 20_000 }).toBeLessThan(2 * MIB)
+  },
+)
+
 it.each(["this version", "an earlier version"])(
   "a store of %s shrinks once its rows are deleted",
   { timeout: 120_000 },
