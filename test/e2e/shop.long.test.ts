@@ -1,7 +1,7 @@
 import { spawn } from "node:child_process"
 import { once } from "node:events"
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs"
-import { join } from "node:path"
+import { basename, dirname, join } from "node:path"
 import { afterAll, beforeAll, expect, it, vi } from "vitest"
 import { LACKS_TOOLS, runSchemathesis, runTool, THOROUGH_TIMEOUT_MS } from "../clients/tools.ts"
 import { buildPackage } from "../package.ts"
@@ -27,7 +27,9 @@ beforeAll(async () => {
   stack.defer(async () => {
     dev.kill("SIGINT")
     await closed
-    rmSync(folder, { recursive: true })
+    // The state lies beside the copy. If it stayed, commands below `.cache` would take this for a project of `dev`.
+    const state = join(dirname(folder), ".lockstep", `${basename(folder)}+actors`)
+    for (const path of [folder, state]) rmSync(path, { recursive: true, force: true })
   })
   for (const stream of [dev.stdout, dev.stderr]) stream.on("data", (text) => (output += text))
   await vi.waitFor(() => expect(output).toContain("Ready"), { timeout: 90_000, interval: 100 })
