@@ -31,12 +31,15 @@ export function checkState(
   values: ValueClasses,
   marks: LargeFieldMarks,
 ): Unsupported | "copy" | undefined {
-  if (isOrdinaryActor(actor, values, marks.largeFields)) return raiseSize(marks, visitedBytes)
+  if (isOrdinaryActor(actor, values, marks.largeFields)) {
+    marks.stateBytes = Math.max(marks.stateBytes, visitedBytes)
+    return undefined
+  }
   try {
     for (;;) {
       const walk = asOwnWork(() => walkSmallFields(actor, values, marks))
       if (walk === undefined) continue
-      raiseSize(marks, walk.visitedBytes)
+      marks.stateBytes = Math.max(marks.stateBytes, walk.visitedBytes)
       return walk.isExact ? undefined : "copy"
     }
   } catch (cause) {
@@ -65,7 +68,7 @@ export function checkLargeState(
     asOwnWork(() => {
       const fields = walk.begin()
       for (const [i, name] of fields.names.entries()) walk.field(name, fields.values[i])
-      raiseSize(marks, walk.visitedBytes)
+      marks.stateBytes = Math.max(marks.stateBytes, walk.visitedBytes)
       if (changes === undefined) return
       walk.visitedBytes = 0
       walk.field("", [...changes.written])
@@ -84,10 +87,6 @@ export function sizeOfState(actor: object, values: ValueClasses): number {
   checkState(actor, values, marks)
   if (marks.largeFields !== undefined) checkLargeState(actor, values, marks)
   return marks.stateBytes
-}
-
-function raiseSize(marks: LargeFieldMarks, bytes: number): undefined {
-  if (bytes > marks.stateBytes) marks.stateBytes = bytes
 }
 
 /** Returns undefined if it has marked a field. */

@@ -10,9 +10,8 @@ export type EntryStage = "timers" | "commands" | "messages"
 
 /** Counters that only grow, and on whose growth all replicas agree. */
 interface WorkCounters {
-  actorBytes(): number
-  pageBytes(): number
-  sentBytes(): number
+  readonly actors: { readonly changedBytes: number; readonly pages: { readonly writtenBytes: number } }
+  readonly messaging: { readonly outbox: { readonly sentBytes: number } } | undefined
 }
 
 /**
@@ -29,26 +28,26 @@ export class EntryBudget {
   }
 
   beginEntry(semantics: number): void {
+    const { actors, messaging } = this.#counters
     this.#isShared = budgetsEntries(semantics)
-    this.#startBytes = this.#bytes
+    this.#startBytes = actors.changedBytes + actors.pages.writtenBytes + (messaging?.outbox.sentBytes ?? 0)
   }
 
   /**
    * Whether a stage that has executed `count` calls may start another. Each stage may execute one call, so that none
-   * starves, and the timers leave half of the budget to the callers.
+   * starves, and the timers leave half of the budget to the callers. It runs for every call, and so calls nothing.
    */
   allows(stage: EntryStage, count: number): boolean {
     if (!this.#isShared) return stage !== "commands" || this.#allowsEarlierCommand(count)
-    const bytesMax = stage === "timers" ? ENTRY_BYTES_MAX / 2 : ENTRY_BYTES_MAX
-    return count === 0 || this.#bytes - this.#startBytes < bytesMax
-  }
-
-  get #bytes(): number {
-    return this.#counters.actorBytes() + this.#counters.pageBytes() + this.#counters.sentBytes()
+    const { actors, messaging } = this.#counters
+    const bytes = actors.changedBytes + actors.pages.writtenBytes + (messaging?.outbox.sentBytes ?? 0)
+    return (
+      count === 0 || bytes - this.#startBytes < (stage === "timers" ? ENTRY_BYTES_MAX / 2 : ENTRY_BYTES_MAX)
+    )
   }
 
   #allowsEarlierCommand(count: number): boolean {
-    const bytes = this.#counters.pageBytes()
+    const bytes = this.#counters.actors.pages.writtenBytes
     if (count === 0) this.#startBytes = bytes
     return bytes - this.#startBytes < EARLIER_BATCH_PAGE_BYTES_MAX
   }

@@ -112,11 +112,7 @@ export class PartitionState {
   stoppedAt: { readonly seq: number; readonly chain: Digest } | undefined
   readonly #options: StateMachineReplicaOptions
   readonly #cursor: LogCursor
-  readonly #budget = new EntryBudget({
-    actorBytes: () => this.actors.changedBytes,
-    pageBytes: () => this.actors.pages.writtenBytes,
-    sentBytes: () => this.messaging?.outbox.sentBytes ?? 0,
-  })
+  readonly #budget: EntryBudget = new EntryBudget(this)
   readonly #shadow: PartitionStateSetup["shadow"]
   #appliedSeq = 0
   #prunedRows = 0
@@ -291,7 +287,8 @@ export class PartitionState {
       written > 0 && countsRewrittenPages(this.#semantics) ? written / REWRITTEN_BYTES_PER_PAGE : 0
     const messages = this.messaging?.takeExecuted() ?? 0
     const changedPages = pages.changedCount - pagesBefore + rewrites
-    const changedBytes = budgetsEntries(this.#semantics) ? this.actors.changedBytes - changedBefore : 0
+    const grownBytes = this.actors.changedBytes - changedBefore
+    const changedBytes = grownBytes > 0 && budgetsEntries(this.#semantics) ? grownBytes : 0
     return { envelope, result, messages, prunedRows: this.#prunedRows, changedPages, changedBytes }
   }
 

@@ -58,6 +58,20 @@ function messagesPerEntry(start: (cluster: Cluster) => void): ReadonlyArray<numb
   return counts
 }
 
+function budgetOf(pageBytes: () => number, sentBytes: () => number): EntryBudget {
+  const pages = {
+    get writtenBytes() {
+      return pageBytes()
+    },
+  }
+  const outbox = {
+    get sentBytes() {
+      return sentBytes()
+    },
+  }
+  return new EntryBudget({ actors: { changedBytes: 0, pages }, messaging: { outbox } })
+}
+
 describe("the budget of an entry", () => {
   it("ends its messages at 16 MiB of pages, and later entries execute the rest", () => {
     expect(messagesPerEntry((cluster) => cluster.call("spread", "a", 10, 0))).toEqual([8, 2])
@@ -69,7 +83,10 @@ describe("the budget of an entry", () => {
 
   it("leaves half to the callers, and lets each stage make one call", () => {
     let bytes = 5
-    const budget = new EntryBudget({ actorBytes: () => 0, pageBytes: () => bytes, sentBytes: () => bytes })
+    const budget = budgetOf(
+      () => bytes,
+      () => bytes,
+    )
     budget.beginEntry(6)
     bytes += 4 * MIB
     expect([budget.allows("timers", 1), budget.allows("commands", 1)]).toEqual([false, true])
@@ -79,11 +96,10 @@ describe("the budget of an entry", () => {
 
   it("is only that of a batch's own pages under earlier rules", () => {
     let bytes = 0
-    const budget = new EntryBudget({
-      actorBytes: () => 0,
-      pageBytes: () => bytes,
-      sentBytes: () => 9 * bytes,
-    })
+    const budget = budgetOf(
+      () => bytes,
+      () => 9 * bytes,
+    )
     budget.beginEntry(5)
     bytes += 100 * MIB
     expect([budget.allows("timers", 1), budget.allows("commands", 0)]).toEqual([true, true])
