@@ -59,7 +59,10 @@ export class SlowWriter {
 
   /** Checks a step of a replica without a journal, which has executed entries. */
   checkExecution(): void {
-    invariant(this.#queuedBytes < this.#bytesMax, "a replica executes no entry while its checkpoint's writer is behind")
+    invariant(
+      this.#queuedBytes < this.#bytesMax,
+      "a replica executes no entry while its checkpoint's writer is behind",
+    )
   }
 
   /** Checks an output of a primary. Its committed and its uncommitted records may each reach the limit. */
