@@ -13,7 +13,7 @@ const LONG_SUITES = {
   operations: /\/unfinished\./,
   upgrade: /^test\/releases\/|upgrade|changed-|removed-class|rolling-restart|\/(build|schema)\./,
   recovery:
-    /backup\.|\/data[.-]|rebuild|recovery|rescue|checkpoints|compact|truncate|disks|election|stuck|fatal/,
+    /backup\.|\/data[.-]|rebuild|recovery|rescue|checkpoints|compact|truncate|disks|damaged-|bulk-load|election|stuck|fatal/,
   scaling: /split|placement|membership|move|replace-replica|rebalance|sites/,
   deploy: /^(framework\/cli|services)\//,
   runtime: /./,
