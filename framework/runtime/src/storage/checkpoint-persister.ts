@@ -475,12 +475,12 @@ export class CheckpointPersister {
   #reclaimSoon(): void {
     this.#reclaimTimer ??= setTimeout(() => {
       this.#reclaimTimer = undefined
+      this.#scheduleWrite()
       // The running steps do not know of the change that has set this timer.
       if (this.#reclaiming !== undefined) return this.#reclaimSoon()
       const lastWriteBytes = this.#lastWriteBytes
       this.#lastWriteBytes = 0
       this.#reclaiming = this.#reclaimingSteps(lastWriteBytes)
-      this.#scheduleWrite()
       // By then the store may be idle, or a peer may have stopped reading an old checkpoint.
       if (lastWriteBytes > 0 || this.#oldestNeededSeq() < this.#floor) this.#reclaimSoon()
     }, RECLAIM_AFTER_MS).unref()
