@@ -15,6 +15,7 @@ function startGroup(
     disks: true,
     env: {
       BOOK: actorClass.name,
+      MALLOC_MMAP_THRESHOLD_: "131072", // as in a replica that is rendered with `memory`
       NODE_OPTIONS: `${ON_PACKAGE} --max-old-space-size=256 --max-semi-space-size=1`,
     },
   })
