@@ -52,8 +52,8 @@ export class KeyIndex {
   }
 
   /**
-   * `exists` decides about each row that the index finds. The result is valid until the rows change, and throws StoreDamaged
-   * if the disk has lost an id.
+   * Returns a function that lists a class's keys in one bucket, without the rows that `exists` rejects. The function
+   * is valid until the rows change, and throws StoreDamaged if the disk has lost an id.
    */
   keysOf(type: string, exists: (id: string, key: string) => boolean): BucketKeys {
     const prefix = actorRowIdPrefix(type)
@@ -66,7 +66,7 @@ export class KeyIndex {
       return this.#isComplete?.(bucket, prefix, ids) === false ? undefined : ids
     }
     return (bucket) => {
-      // The index omits deleted rows, and the digests may still cover one that is not written yet. A new index has them.
+      // Rebuild the index before reporting damage. It omits deleted rows, which an unwritten checkpoint may still hold.
       const ids = completeIdsIn(bucket) ?? (this.reset(), completeIdsIn(bucket))
       if (ids === undefined) throw new StoreDamaged(`the stored key of an actor of ${type} is damaged`)
       const keys: Array<string> = []

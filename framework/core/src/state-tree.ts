@@ -50,7 +50,10 @@ export class StateTree {
     return this.#buckets[indexOf(name)]?.has(name, binaryDigest(bytes)) === true
   }
 
-  /** Whether `ids`, which start with `prefix`, include all rows of a bucket that do. The prefix ends with its second NUL. */
+  /**
+   * Whether `ids` includes every row of the bucket whose id starts with `prefix`. All of `ids` must start with that
+   * prefix, which must end with its second NUL.
+   */
   isCoveredBy(bucket: number, prefix: string, ids: ReadonlySet<string>): boolean {
     let missing = this.#counts.get(prefix)?.[bucket] ?? 0
     for (const id of ids) if (this.has(id)) missing--

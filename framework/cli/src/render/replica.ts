@@ -44,7 +44,7 @@ export function replicaEnvironment(
     LOCKSTEP_MODULE: own.module,
     LOCKSTEP_DATA_DIR: own.data,
     ...loginEnvironmentOf(loginOf(manifest, `replica-${own.name}`, own)),
-    // glibc would otherwise keep the memory of large buffers that were freed, and the limit counts that.
+    // Make glibc return large buffers as soon as they are freed, because the memory limit counts what it keeps.
     ...(manifest.memory !== undefined && { MALLOC_MMAP_THRESHOLD_: "131072" }),
     LOCKSTEP_DRAIN_MS: String(drainMs),
     ...(watchdogCpuMsMax !== undefined && { LOCKSTEP_WATCHDOG_CPU_MS_MAX: String(watchdogCpuMsMax) }),

@@ -14,11 +14,11 @@ const { isProxy } = process.getBuiltinModule("node:util").types
 /** The number of values that one check visits. */
 export const CHECKED_VALUES_MAX = 256
 
-/** What the checks of an actor have found out about its size. */
+/** Records an actor's large fields and its estimated size. Each check of its state updates both. */
 export interface LargeFieldMarks {
   /** The names of the fields that are too large to check, or `"all"` if there are too many fields. */
   largeFields: Set<string> | "all" | undefined
-  /** A rough size of the encoded state. Checks only raise it. */
+  /** The estimated size of the encoded state. A check never lowers it. */
   stateBytes: number
 }
 

@@ -476,7 +476,7 @@ export class CheckpointPersister {
     this.#reclaimTimer ??= setTimeout(() => {
       this.#reclaimTimer = undefined
       this.#scheduleWrite()
-      // The running steps do not know of the change that has set this timer.
+      // Try again after a running pass, because that pass does not know of the change that has set this timer.
       if (this.#reclaiming !== undefined) return this.#reclaimSoon()
       const lastWriteBytes = this.#lastWriteBytes
       this.#lastWriteBytes = 0

@@ -19,7 +19,7 @@ export function scheduleColdDamage(world: World): void {
     })
 }
 
-/** No protocol survives damage to the last copy, so the damage stays only while another correct replica serves. */
+/** Undoes the damage once no other correct replica serves, because no protocol survives damage to the last copy. */
 function withdrawIfLastCopy(world: World, disk: SimulatedDisk): void {
   const { replicas, disks, schedule, scenario } = world
   if (!disk.hasColdDamage) return
@@ -41,7 +41,10 @@ export function findUnrepairedDamage({ replicas, disks, faults, scenario }: Worl
   })
 }
 
-/** A replica that waits for its build keeps an outdated checkpoint, whose rows no peer may have any longer. */
+/**
+ * Whether the replica is a member that executes calls. One that waits for its build does not count, because its
+ * checkpoint is outdated, and its peers may have overwritten those rows.
+ */
 function isServing({ isUp, protocol }: SimulatedReplica): boolean {
   const status = isUp ? protocol?.status : undefined
   if (status?.caughtUp !== true || status.role === "unlisted") return false

@@ -105,7 +105,8 @@ export class CandidateBuildVerifier {
     this.#own = new ShadowState({ ...options, definitions }, { ...setup, semantics: SEMANTICS_VERSION })
     this.#stated =
       stated && new ShadowState({ ...options, definitions: stated }, { ...setup, semantics: undefined })
-    // Votes show which calls an entry's budget has postponed. Two builds that count no actors cannot differ in that.
+    // Count actors only for a comparison with votes, so that the same calls are postponed as at the replicas. In a
+    // comparison of two builds, different sizes would postpone different calls, and report false differences.
     if (stated === undefined) this.#own.countActors()
     this.#comparison = new OutcomeComparator(options, quorum.votes)
   }

@@ -21,9 +21,9 @@ export class ChangeAllowance {
   readonly #voter: Voter
   readonly #bytesMin: number
   #changedBytes = 0
-  /** The smallest statement since the last checkpoint. */
+  /** The smallest allowance that a voter has stated in the log since the last checkpoint. */
   #statedBytes: number | undefined
-  /** The state of this replica's own statement. One that is due stays so across a checkpoint. */
+  /** Whether this replica must state its allowance, or has done so. A checkpoint does not clear `"due"`. */
   #own: "needless" | "due" | "logged" = "needless"
   #retryTicks = 0
 
@@ -46,7 +46,7 @@ export class ChangeAllowance {
       this.#statedBytes = Math.min(this.#statedBytes ?? Infinity, envelope.bytes)
   }
 
-  /** Call this when a checkpoint begins. A replica that starts from the checkpoint knows no earlier statement. */
+  /** Forgets the count and all statements when a checkpoint begins, because a replica that starts there knows neither. */
   reset(): void {
     this.#changedBytes = 0
     this.#statedBytes = undefined

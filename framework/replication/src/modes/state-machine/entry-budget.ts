@@ -35,7 +35,8 @@ export class EntryBudget {
 
   /**
    * Whether a stage that has executed `count` calls may start another. Each stage may execute one call, so that none
-   * starves, and the timers leave half of the budget to the callers. It runs for every call, and so calls nothing.
+   * starves, and the timers leave half of the budget to the callers.
+   * The sum is inlined, because this method runs before every call.
    */
   allows(stage: EntryStage, count: number): boolean {
     if (!this.#isShared) return stage !== "commands" || this.#allowsEarlierCommand(count)
