@@ -36,3 +36,18 @@ it("the calls of a transaction share one limit of time, although each copies its
   await client.actor(Worker, "a").delegate()
   expect(verdicts.has("time")).toBe(true)
 })
+
+it("counts the buffers that a call holds, and none that it has dropped", () => {
+  // The buffers exceed the largest limit of a first round. Nothing touches them, so they take no real memory.
+  const buffers: Array<Buffer> = []
+  const allocate = () => buffers.push(...Array.from({ length: 2400 }, () => Buffer.allocUnsafeSlow(2 ** 18)))
+  for (let round = 0; round < 3; round++) {
+    const meter = new UsageMeter({ cpuMsMax: Infinity })
+    allocate()
+    buffers.length = 0
+    expect(meter.check()).toBeUndefined()
+  }
+  const meter = new UsageMeter({ cpuMsMax: Infinity })
+  allocate()
+  expect(meter.check()).toBe("memory")
+})
