@@ -5,11 +5,16 @@ import { roomFor } from "./volume.ts"
 /** A file shrinks once its free pages exceed both this size and this share of its data. */
 const FREE_BYTES_MIN = 1024 * 1024
 const FREE_SHARE_MIN = 1 / 4
+/**
+ * A file is copied instead if it has more free space than this, and less data. Shrinking takes time in the square of
+ * the free space, and minutes for gigabytes. A copy of more data would delay the next checkpoint for too long.
+ */
+const COPY_BYTES = 256 * 1024 * 1024
 
 /**
  * Returns a store's unused space to the file system, yielding between steps. Leaves room for two more writes of
- * `lastWriteBytes`, so that a busy store does not shrink and grow in turn. Returns `"rewrite"` if the file is from an
- * earlier version of Lockstep, and only a copy would be smaller.
+ * `lastWriteBytes`, so that a busy store does not shrink and grow in turn. Returns `"rewrite"` if a copy is
+ * faster, or if the file is from an earlier version of Lockstep and cannot shrink.
  */
 export function* reclaimSpace(
   store: CheckpointStore,
@@ -20,8 +25,9 @@ export function* reclaimSpace(
   const spareBytes = freeBytes - 2 * lastWriteBytes
   const walBytes = store.fileBytes() - usedBytes - freeBytes
   if (spareBytes > FREE_BYTES_MIN && spareBytes > usedBytes * FREE_SHARE_MIN) {
+    const needsCopy = canShrink ? usedBytes < COPY_BYTES && spareBytes > COPY_BYTES : spareBytes > usedBytes
+    if (needsCopy && roomFor(store.file) > usedBytes) return "rewrite"
     if (canShrink) yield* store.shrinking()
-    else if (spareBytes > usedBytes && roomFor(store.file) > usedBytes) return "rewrite"
   } else if (walBytes > FREE_BYTES_MIN && lastWriteBytes === 0) store.truncateWal()
   return undefined
 }

@@ -340,8 +340,10 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
 
   /** Returns the free pages to the file system, in a small transaction for each step. */
   *shrinking(): Generator<void, void> {
-    while (this.usage.freeBytes > 0 && this.usage.canShrink) {
-      this.#transaction(() => this.#database.exec(`PRAGMA incremental_vacuum(${ROWS_PER_STEP})`), "later")
+    for (let usage = this.usage; usage.freeBytes > 0 && usage.canShrink; usage = this.usage) {
+      // A step returns fewer pages if many are free, because SQLite searches all free pages for each one.
+      const pages = Math.ceil(ROWS_PER_STEP / (1 + usage.freeBytes / 2 ** 27))
+      this.#transaction(() => this.#database.exec(`PRAGMA incremental_vacuum(${pages})`), "later")
       yield
     }
     this.truncateWal()

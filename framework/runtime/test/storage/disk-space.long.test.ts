@@ -179,3 +179,26 @@ it.each(["this version", "an earlier version"])(
     expect(database.prepare("PRAGMA auto_vacuum").get()).toEqual({ auto_vacuum: 2 })
   },
 )
+
+it("a large store that is nearly empty is copied, and loses no write", { timeout: 120_000 }, async () => {
+  const large = rowsOf(10_000, 32_000, "old")
+  const { folder, persister, events, root } = open(large)
+  vi.mocked(roomFor).mockReturnValue(STATE_BYTES)
+  const [left, later] = [new Map(large.entries().take(10)), new Map(large.entries().take(5))]
+  const shrinking = vi.spyOn(CheckpointStore.prototype, "shrinking")
+  const rewriting = vi.spyOn(CheckpointStore.prototype, "rewrite")
+  onTestFinished(() => [shrinking, rewriting].forEach((spy) => spy.mockRestore()))
+  rewriting.mockImplementationOnce(function (this: CheckpointStore) {
+    persister.persist(checkpointOf(3, later, left))
+    return this.rewrite()
+  })
+  persister.persist(checkpointOf(2, left, large))
+  await expect.poll(() => persister.headers.length, soon).toBe(2)
+  persister.release(2)
+  await expect.poll(() => bytesIn(folder), soon).toBeLessThan(2 * MIB)
+  expect(shrinking).not.toHaveBeenCalled()
+  await expect.poll(() => persister.headers.at(-1)?.seq, soon).toBe(3)
+  expect([root(), events]).toEqual([rootOf(later), []])
+  using database = new DatabaseSync(rewriting.mock.contexts[0].file, { readOnly: true })
+  expect(database.prepare("PRAGMA auto_vacuum").get()).toEqual({ auto_vacuum: 2 })
+})
