@@ -4,6 +4,7 @@ import { flushCompileCache } from "node:module"
 import { join, resolve } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { inspect } from "node:util"
+import { setFlagsFromString } from "node:v8"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -12,7 +13,6 @@ import { type ActorClass, guardProcess, host, type HostEvent, type HostOptions }
 import { readConfig, type ReplicaConfig } from "./config.ts"
 import { DevChannel } from "./dev-channel.ts"
 import { serveHealth } from "./health.ts"
-import { paceHeapGrowth } from "./heap-growth.ts"
 import { loginOptionsOf } from "./login.ts"
 import { JsonLog } from "./json-log.ts"
 import { withOutgoingHttpTraced } from "./outgoing-http.ts"
@@ -77,7 +77,9 @@ const runReplica = Effect.fnUntraced(function* (config: ReplicaConfig, actors: R
     { interruptible: true }, // startup may wait long for the log, and interrupting it loses nothing
   )
   flushCompileCache() // Node otherwise writes the cache at exit, which a killed replica never reaches
-  paceHeapGrowth()
+  // V8 counts dead buffers against the heap's growth, and often allows only 8 MB. Each 8 MB of traffic would then cost a
+  // full collection.
+  setFlagsFromString("--heap-growing-percent=100")
   state.started(replica)
   // Finalizers run in reverse order, so /ready fails before the drain begins.
   yield* Effect.addFinalizer(() => Effect.sync(() => state.stopping()))

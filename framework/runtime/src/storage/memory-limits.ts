@@ -1,6 +1,7 @@
 import { totalmem } from "node:os"
 import { getHeapSpaceStatistics, getHeapStatistics } from "node:v8"
 import { isMainThread, resourceLimits, Worker } from "node:worker_threads"
+import { ContainerGuard } from "./garbage.ts"
 
 /**
  * Upper bound on the default memory budget for one partition's actors. A larger budget gains little even on
@@ -114,11 +115,15 @@ interface Measurement {
 }
 
 let measured: Measurement | undefined
+let guard: ContainerGuard | undefined
 
 function measure(): Measurement {
   const nowMs = performance.now()
   if (measured !== undefined && nowMs < measured.untilMs) return measured
-  const [limits, use] = [measured?.limits ?? processMemoryLimits(), processMemoryUse()]
+  const limits = measured?.limits ?? processMemoryLimits()
+  guard ??= new ContainerGuard(limits.containerBytes)
+  guard.check()
+  const use = processMemoryUse()
   const isCrowded =
     use.heapBytes > CROWDED_HEAP_SHARE * Math.min(limits.heapBytes, limits.containerBytes || Infinity)
   const untilMs = nowMs + measurementLifetimeMs(use, limits)

@@ -1,6 +1,6 @@
-import { getHeapStatistics, setFlagsFromString, getHeapSpaceStatistics } from "node:v8"
-import { runInNewContext } from "node:vm"
+import { getHeapSpaceStatistics, getHeapStatistics } from "node:v8"
 import { ownWork } from "@lockstep/core"
+import { collectGarbage } from "../storage/garbage.ts"
 import { isMemoryExhausted, processMemoryLimits } from "../storage/memory-limits.ts"
 
 /**
@@ -128,13 +128,4 @@ export function memoryBytesMax(): number {
 function usedBytes(): number {
   const old = getHeapSpaceStatistics().filter(({ space_name: name }) => name !== "new_space")
   return old.reduce((sum, { space_used_size: bytes }) => sum + bytes, getHeapStatistics().external_memory)
-}
-
-let collector: (() => void) | undefined
-
-function collectGarbage(): void {
-  if (collector === undefined) setFlagsFromString("--expose-gc")
-  collector ??= runInNewContext("gc") as () => void // the flag adds this function to new contexts
-  collector()
-  collector() // V8 frees buffers in the background, and the next collection waits for that
 }
