@@ -199,6 +199,7 @@ it("a large store that is nearly empty is copied, and loses no write", { timeout
   expect(shrinking).not.toHaveBeenCalled()
   await expect.poll(() => persister.headers.at(-1)?.seq, soon).toBe(3)
   expect([root(), events]).toEqual([rootOf(later), []])
-  using database = new DatabaseSync(rewriting.mock.contexts[0].file, { readOnly: true })
+  const file = readdirSync(folder).find((name) => name.endsWith(".sqlite")) ?? ""
+  using database = new DatabaseSync(join(folder, file), { readOnly: true })
   expect(database.prepare("PRAGMA auto_vacuum").get()).toEqual({ auto_vacuum: 2 })
 })
