@@ -3,7 +3,10 @@ import { runInNewContext } from "node:vm"
 
 /** A process collects its garbage once it fills this share of its container. */
 const COLLECT_SHARE = 13 / 16
-/** It collects again only after it has grown by this share, because a collection may free nothing. */
+/**
+ * A process collects its garbage again only after it has grown by this share of its container, because a collection
+ * may free nothing.
+ */
 const STEP_SHARE = 1 / 32
 
 /**
@@ -12,13 +15,14 @@ const STEP_SHARE = 1 / 32
  */
 export class ContainerGuard {
   readonly #containerBytes: number
-  /** The smallest resident size since the last collection. */
+  /** Holds the process's smallest resident size since the last collection. */
   #leastBytes = 0
 
   constructor(containerBytes: number) {
     this.#containerBytes = containerBytes || Infinity
   }
 
+  /** Collects garbage if the process is near the limit, and has grown since the last collection. */
   check(residentBytes = (): number => process.memoryUsage.rss(), collect = collectGarbage): void {
     const [bytes, bytesMax] = [residentBytes(), this.#containerBytes]
     this.#leastBytes = Math.min(this.#leastBytes, bytes)

@@ -6,8 +6,8 @@ import { roomFor } from "./volume.ts"
 const FREE_BYTES_MIN = 1024 * 1024
 const FREE_SHARE_MIN = 1 / 4
 /**
- * A file is copied instead if it has more free space than this, and less data. Shrinking takes time in the square of
- * the free space, and minutes for gigabytes. A copy of more data would delay the next checkpoint for too long.
+ * A file is replaced with a copy if its free space exceeds this size and its data stays below it. The time to shrink a
+ * file in place grows with the square of its free space. A copy of more data would delay the next checkpoint too long.
  */
 const COPY_BYTES = 256 * 1024 * 1024
 
