@@ -25,6 +25,9 @@ export function openDatabase(file: string, rows: RowSizeCategory): DatabaseSync 
 /**
  * Creates the database under a temporary name and then renames it, so a crash leaves no file that looks
  * corrupt.
+ *
+ * The tables that hold rows' bytes have rowids, so their keys are in a separate index. Without rowids, SQLite would read
+ * every large row that a search passes, and would give each row above a quarter of a page a page of its own.
  */
 function createDatabase(file: string, rows: RowSizeCategory): void {
   const unfinished = `${file}.new`
@@ -41,11 +44,11 @@ function createDatabase(file: string, rows: RowSizeCategory): void {
       PRAGMA journal_mode = WAL;
       CREATE TABLE checkpoint (seq INTEGER PRIMARY KEY, log TEXT NOT NULL, header BLOB NOT NULL, checksum INTEGER);
       CREATE TABLE row (bucket INTEGER NOT NULL, id TEXT NOT NULL, seq INTEGER NOT NULL, bytes BLOB,
-        PRIMARY KEY (bucket, id, seq)) WITHOUT ROWID;
+        PRIMARY KEY (bucket, id, seq));
       CREATE TABLE bucket (bucket INTEGER NOT NULL, seq INTEGER NOT NULL, digest TEXT NOT NULL,
         PRIMARY KEY (bucket, seq)) WITHOUT ROWID;
       CREATE TABLE staged (digest TEXT NOT NULL, id TEXT NOT NULL, bytes BLOB NOT NULL,
-        PRIMARY KEY (digest, id)) WITHOUT ROWID;
+        PRIMARY KEY (digest, id));
     `)
   } finally {
     database.close()

@@ -165,7 +165,10 @@ it.each(["this version", "an earlier version"])(
     store.close()
     if (version === "an earlier version") {
       using database = new DatabaseSync(store.file)
-      database.exec("ALTER TABLE checkpoint DROP COLUMN checksum; PRAGMA auto_vacuum = NONE; VACUUM")
+      database.exec(`ALTER TABLE checkpoint DROP COLUMN checksum; ALTER TABLE row RENAME TO newer;
+        CREATE TABLE row (bucket INTEGER NOT NULL, id TEXT NOT NULL, seq INTEGER NOT NULL, bytes BLOB,
+          PRIMARY KEY (bucket, id, seq)) WITHOUT ROWID;
+        INSERT INTO row SELECT * FROM newer; DROP TABLE newer; PRAGMA auto_vacuum = NONE; VACUUM`)
     }
     const { persister, events, root } = open(undefined, folder)
     expect(root()).toBe(rootOf(OLD))
