@@ -10,7 +10,7 @@ export interface StoreSize {
   /** The number and size of the rows in all retained checkpoints. */
   readonly rows: number
   readonly rowBytes: number
-  /** The size of the free pages. The database file never shrinks. */
+  /** The size of the free pages. */
   readonly freeBytes: number
 }
 

@@ -13,13 +13,25 @@ import {
 import { join } from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import type { ReplicationMode } from "@lockstep/replication"
-import { Command, erasureCoded, type HostEvent, Query, Replicated, stateMachine, Table } from "lockstep"
+import {
+  Command,
+  erasureCoded,
+  type HostEvent,
+  primaryBackup,
+  Query,
+  Replicated,
+  stateMachine,
+  Table,
+} from "lockstep"
 import { describe, expect, it, vi } from "vitest"
 import { HostGroup } from "../groups/hosts.ts"
 import { FOUR_MODES } from "./modes.ts"
 
 const soon = { timeout: 60_000, interval: 50 }
 const KEYS = Array.from({ length: 12 }, (_, i) => `card ${i}`)
+// The primary gets a long lease, because the replicas of five tests share one event loop, and block each other.
+const PRIMARY = primaryBackup({ replication: "synchronous", timing: { leaseMs: 5000 } })
+const MODES = FOUR_MODES.map(([name, mode]) => [name, name === "primaryBackup" ? PRIMARY : mode] as const)
 const CODED = stateMachine({
   faults: 1,
   faultModel: "byzantine",
@@ -105,7 +117,7 @@ async function startFilled(mode: ReplicationMode) {
   return Object.assign(stack, { group, client, Card, events, converged })
 }
 
-describe.concurrent.each([...FOUR_MODES, ["erasure coding", CODED] as const])("with %s", (_, mode) => {
+describe.concurrent.each([...MODES, ["erasure coding", CODED] as const])("with %s", (_, mode) => {
   it("a replica recovers from damage to any of its files", { timeout: 900_000 }, async () => {
     await using filled = await startFilled(mode)
     const { group, client, Card, events, converged } = filled
@@ -133,7 +145,7 @@ describe.concurrent.each([...FOUR_MODES, ["erasure coding", CODED] as const])("w
   })
 })
 
-describe.concurrent.each(FOUR_MODES)("a running replica of %s", (_, mode) => {
+describe.concurrent.each(MODES)("a running replica of %s", (_, mode) => {
   it("finds and repairs damage that no call reads", { timeout: 240_000 }, async () => {
     await using filled = await startFilled(mode)
     const { group, events, converged } = filled
@@ -195,7 +207,7 @@ describe.concurrent.each(FOUR_MODES)("a running replica of %s", (_, mode) => {
   )
 })
 
-it.concurrent.each(FOUR_MODES.slice(0, 2))(
+it.concurrent.each(MODES.slice(0, 2))(
   "a new disk joins %s while its peers have damaged rows",
   { timeout: 120_000 },
   async (_, mode) => {
@@ -219,7 +231,7 @@ it.concurrent.each(FOUR_MODES.slice(0, 2))(
   },
 )
 
-it.concurrent.each(FOUR_MODES.slice(0, 2))(
+it.concurrent.each(MODES.slice(0, 2))(
   "the files of a quiet group of %s shrink after a table is cleared",
   { timeout: 120_000 },
   async (_, mode) => {
