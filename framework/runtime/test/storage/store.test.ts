@@ -269,22 +269,20 @@ describe("a checkpoint store", () => {
     )
   })
 
-  // Only Linux counts the bytes that a thread reads.
-  it.runIf(process.platform === "linux")(
-    "finds a row or an id without reading the large rows beside it",
-    () => {
-      const bytesRead = () => Number(/rchar: (\d+)/.exec(readFileSync("/proc/thread-self/io", "utf8"))?.[1])
-      const large = Array.from({ length: 20 }, (_, i) => [`large\0${i}`, "x".repeat(500_000)])
-      const store = new CheckpointStore(folder, place())
-      store.write(changes(1, { ...Object.fromEntries(large), a: "one" }))
-      store.dropCache()
-      const before = bytesRead()
-      expect(store.read("a")).toHaveLength(3)
-      expect([...store.ids(bucketOf("large\u00007"), "large\0")]).toContain("large\u00007")
-      expect(bytesRead() - before).toBeLessThan(100_000)
-      store.close()
-    },
-  )
+  it.runIf(
+    process.platform === "linux", // only Linux counts the bytes that a thread reads
+  )("finds a row or an id without reading the large rows beside it", () => {
+    const bytesRead = () => Number(/rchar: (\d+)/.exec(readFileSync("/proc/thread-self/io", "utf8"))?.[1])
+    const large = Array.from({ length: 20 }, (_, i) => [`large\0${i}`, "x".repeat(500_000)])
+    const store = new CheckpointStore(folder, place())
+    store.write(changes(1, { ...Object.fromEntries(large), a: "one" }))
+    store.dropCache()
+    const before = bytesRead()
+    expect(store.read("a")).toHaveLength(3)
+    expect([...store.ids(bucketOf("large\u00007"), "large\0")]).toContain("large\u00007")
+    expect(bytesRead() - before).toBeLessThan(100_000)
+    store.close()
+  })
 
   it("stores rows of a kilobyte in less than twice their size", () => {
     const rows = Array.from({ length: 1000 }, (_, i) => [`row ${i}`, "x".repeat(1100)])
